@@ -2,6 +2,7 @@
 #include "mesh/base/array.h"
 #include "mesh/catalog/declared_networks.h"
 #include "mesh/catalog/entitlement.h"
+#include "mesh/catalog/gateway_identities.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/role_holder.h"
 
@@ -707,6 +708,7 @@ void catalog_build(const struct catalog_input *in, struct catalog *c)
     catalog_index(c);
     for (size_t i = 0; i < c->service_count; i++)
         role_holder_choose(c->services[i]);
+    c->gateway_identities = gateway_identities_list(in, a);
     catalog_find_gateways(c, in);
     declared_networks_add_gateways(c, in);
     catalog_mark_refusing_gateways(c, in);

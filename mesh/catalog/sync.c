@@ -482,6 +482,8 @@ static bool read_mesh(struct sync_reading *r, const struct node *n)
     c->trust_domain = retain_text(r, n, "trustDomain");
     c->domain = retain_text(r, n, "domain");
     c->root_namespace = retain_text(r, n, "rootNamespace");
+    c->gateway_identities =
+        node_get(n, STR("gateways")) ? retain_text(r, n, "gateways") : STR(EVERY_MEMBER);
     return c->trust_domain.n && c->domain.n && c->root_namespace.n;
 }
 

@@ -753,12 +753,8 @@ static void fill_topology(const struct compiler *b, struct listener *l)
     if (!t)
         return;
     l->trusted_hops = t->trusted_proxies;
-    l->trusted_proxies = ARENA_ARRAY(&l->part.arena, t->trusted_blocks_count, struct pattern);
-    l->trusted_proxy_count = t->trusted_blocks_count;
-    for (size_t i = 0; i < t->trusted_blocks_count; i++) {
-        if (cidr_parse(t->trusted_blocks[i], &l->trusted_proxies[i].subnet))
-            l->trusted_proxies[i].kind = PATTERN_SUBNET;
-    }
+    compile_trusted_proxies(b->mesh, l);
+    l->takes_any_balancer = t->proxy_protocol && t->trusted_blocks_count == 0;
     l->client_cert = compile_client_cert(t->client_cert, CLIENT_CERT_SET);
     l->takes_proxy_header = l->takes_proxy_header || t->proxy_protocol;
 }

@@ -1,5 +1,6 @@
 /* Listeners of this host's own traffic: outbound, one for each address and port of every service
  * that is visible; inbound, one for each port that is taken in (ingress.c says which). */
+#include "mesh/compile/own_headers.h"
 #include "mesh/compile/parts.h"
 #include "mesh/compile/shared_port.h"
 
@@ -273,6 +274,7 @@ const char *compile_inbound_port(struct compiler *b, const struct inbound *in)
     if (map_get(&b->listeners, name))
         return "another service of this host has the port already";
     l = compile_new_listener(name, LISTENER_INBOUND, app_protocol_of(protocol), &at);
+    compile_trusted_proxies(b->mesh, l);
     why = in->tls ? compile_tls_end(b, &l->part.arena, in->tls, in->service->ns, l->protocol == APP_HTTP, &l->tls) : NULL;
     if (why) {
         part_unref(l);

@@ -23,6 +23,20 @@ enum client_cert_rule compile_client_cert(enum forward_client_cert f,
     return otherwise;
 }
 
+void compile_trusted_proxies(const struct mesh_config *m, struct listener *l)
+{
+    const struct gateway_topology *t = m && m->proxy ? m->proxy->topology : NULL;
+
+    if (!t || t->trusted_blocks_count == 0)
+        return;
+    l->trusted_proxies = ARENA_ARRAY(&l->part.arena, t->trusted_blocks_count, struct pattern);
+    l->trusted_proxy_count = t->trusted_blocks_count;
+    for (size_t i = 0; i < t->trusted_blocks_count; i++) {
+        if (cidr_parse(t->trusted_blocks[i], &l->trusted_proxies[i].subnet))
+            l->trusted_proxies[i].kind = PATTERN_SUBNET;
+    }
+}
+
 static bool is_off(const struct proxy_header *h)
 {
     return h && h->is_disabled;

@@ -7,5 +7,6 @@
 /* Translate the document's setting; return `otherwise` if it is undefined. */
 enum client_cert_rule compile_client_cert(enum forward_client_cert f,
                                           enum client_cert_rule otherwise);
-/* `m` may be NULL. */
+/* For these two, `m` may be NULL. */
+void compile_trusted_proxies(const struct mesh_config *m, struct listener *l);
 void compile_own_headers(const struct mesh_config *m, struct snapshot *s);

@@ -161,7 +161,7 @@ static const struct field_value forward_values[] = {
 
 static const struct field topology_fields[] = {
     {"numTrustedProxies", FIELD_UINT32, SCHEMA_AT(gateway_topology, trusted_proxies), SCHEMA_BOUNDS(0, 100),
-     .flags = FIELD_BOUNDED, .meaning = "Proxies before a gateway whose X-Forwarded-For and X-Forwarded-Proto are believed."},
+     .flags = FIELD_BOUNDED, .meaning = "Proxies before a gateway whose X-Forwarded-For and X-Forwarded-Proto are believed. It needs trustedProxies."},
     {"trustedProxies", FIELD_STRINGS, SCHEMA_LIST(gateway_topology, trusted_blocks), .check = common_check_cidr, .most = 1024,
      .editor = EDITOR_FREE, .since = "0.6.0",
      .meaning = "Addresses or CIDR blocks of those proxies; other peers are not believed. Without numTrustedProxies, the client "
@@ -172,7 +172,7 @@ static const struct field topology_fields[] = {
                 "its certificate are set. A certificate of the gateway's own authorities gets no "
                 "By of the mesh, even if it has a SPIFFE name."},
     {"proxyProtocol", FIELD_MESSAGE, SCHEMA_AT(gateway_topology, proxy_protocol), .message = &empty_schema,
-     .meaning = "Connections to gateways begin with a header of the PROXY protocol. With trustedProxies, other peers are refused."},
+     .meaning = "Connections to gateways begin with a header of the PROXY protocol. It needs trustedProxies; other peers are refused."},
 };
 static SCHEMA(topology_schema, "Topology", gateway_topology, topology_fields);
 
@@ -470,8 +470,20 @@ static void check_default_tracing(const struct check *c, const struct mesh_confi
     }
 }
 
+static void check_topology(const struct check *c, const struct gateway_topology *t)
+{
+    const char *field = t->trusted_proxies > 0 ? "numTrustedProxies" : "proxyProtocol";
+
+    if (t->trusted_blocks_count == 0 && (t->trusted_proxies > 0 || t->proxy_protocol))
+        UNSAFE(c, FIND_REQUIRED, check_member(t->node, field),
+               "with %s alone, a client that reaches a gateway directly can claim any address", field)->hint =
+            STR("list the addresses of the load balancers and proxies in trustedProxies beside it");
+}
+
 static void check_proxy(const struct check *c, const struct proxy_defaults *p)
 {
+    if (p->topology)
+        check_topology(c, p->topology);
     for (size_t i = 0; i < p->metadata.count; i++) {
         const struct label *l = &p->metadata.items[i];
         const struct node *at = check_member(p->node, "proxyMetadata");

@@ -242,6 +242,9 @@ struct caller {
     bool has_others; /* services of the host have callers of their own, each with its own Sidecar */
 };
 
+/* In place of a list that the server does not tell: every member may be a gateway. */
+#define EVERY_MEMBER "*"
+
 struct service_table;
 struct member_table;
 struct resource;
@@ -253,6 +256,7 @@ struct catalog {
     uint64_t revision;
     struct str epoch;
     struct str trust_domain, domain, root_namespace;
+    struct str gateway_identities; /* of the callers that may name a client, with blanks; or EVERY_MEMBER */
     struct service **services;
     size_t service_count;
     struct workload **workloads;

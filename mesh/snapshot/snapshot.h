@@ -521,8 +521,9 @@ struct listener {
     size_t tcp_count;
     bool reads_sni;           /* the ClientHello is looked at: its chains, or its TCP routes, go by server name */
     unsigned trusted_hops;    /* of a gateway: proxies before it, whose x-forwarded-for is believed */
-    struct pattern *trusted_proxies; /* of a gateway: subnets of the only peers that are such proxies; none: any peer is */
+    struct pattern *trusted_proxies; /* of a gateway or inbound: subnets of the only peers that are such proxies */
     size_t trusted_proxy_count;
+    bool takes_any_balancer;  /* of a gateway: a stored MeshConfig has proxyProtocol without that list */
     enum client_cert_rule client_cert; /* of a gateway */
     bool takes_ipv6;          /* of a gateway at 0.0.0.0: it listens at [::] too, unless another listener does */
     bool takes_unknown;       /* outbound: for destinations that no other listener has */
@@ -603,6 +604,7 @@ struct snapshot {
     struct str trust_domain, node; /* node: host name */
     struct addr address;           /* the host's own, port 0; family 0: unknown */
     struct str default_identity;   /* of callers nobody claims */
+    struct str gateway_identities; /* as in struct catalog */
     struct caller_rules *callers;  /* of the others; they go by rules of their own */
     size_t caller_count;
     bool sets_people_apart;        /* they do not get `default_identity` (proxy/worker/people.h) */

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/catalog/gateway_identities.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_networks.h"
@@ -210,6 +211,28 @@ static bool update_services(struct live_catalog *c, const struct catalog_input *
 
 /* ---- updates ---- */
 
+static bool has_gateway(struct object *const *list, size_t count)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < count && !has; i++)
+        has = list[i]->meta.kind->id == KIND_GATEWAY;
+    return has;
+}
+
+/* Every host gets the identities of the gateways. A Gateway can be the first or last to select one. */
+static bool changes_gateways(const struct live_catalog *c, const struct catalog_input *in,
+                             const struct object_change *change, struct arena *a)
+{
+    struct catalog_input all;
+
+    if (!has_gateway(change->gone, change->gone_count) &&
+        !has_gateway(change->come, change->come_count))
+        return false;
+    registrations_all(&c->registrations, in, a, &all);
+    return !str_eq(gateway_identities_list(&all, a), c->catalog.gateway_identities);
+}
+
 bool live_catalog_update(struct live_catalog *c, const struct catalog_input *in,
                          struct change_set *touched)
 {
@@ -221,6 +244,10 @@ bool live_catalog_update(struct live_catalog *c, const struct catalog_input *in,
     object_change_find(c->objects, c->catalog.object_count, in->objects, in->object_count, &a,
                        &change);
     done = !change_set_add_objects(touched, &c->catalog, &change) && c->built_bytes;
+    if (done && changes_gateways(c, in, &change, &a)) {
+        touched->all = true;
+        done = false;
+    }
     if (done) {
         bool has_documents = has_service(change.gone, change.gone_count) ||
                              has_service(change.come, change.come_count);

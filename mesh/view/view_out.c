@@ -336,6 +336,7 @@ void view_put_mesh(struct view_out *x)
         x->picked->trust_domain = x->all->trust_domain;
         x->picked->domain = x->all->domain;
         x->picked->root_namespace = x->all->root_namespace;
+        x->picked->gateway_identities = x->all->gateway_identities;
         return;
     }
     if (put_cached(x, STR("mesh"), STR("mesh"), 0))
@@ -345,6 +346,7 @@ void view_put_mesh(struct view_out *x)
     json_str(&w, "trustDomain", x->all->trust_domain);
     json_str(&w, "domain", x->all->domain);
     json_str(&w, "rootNamespace", x->all->root_namespace);
+    json_str(&w, "gateways", x->all->gateway_identities);
     level_write_behaviours(&w);
     json_end(&w);
     put_text(x, STR("mesh"), STR("mesh"), 0);

@@ -55,6 +55,11 @@ bool edge_lists_proxy(const struct listener *l, const struct addr *address)
     return false;
 }
 
+bool edge_is_gateway(const struct snapshot *s, struct str identity)
+{
+    return identity.n > 0 && str_has_word(s->gateway_identities, identity);
+}
+
 static struct str take_last(struct str *list)
 {
     const struct str all = *list;

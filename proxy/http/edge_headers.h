@@ -14,7 +14,11 @@
 
 bool edge_lists_proxy(const struct listener *l, const struct addr *address);
 
-/* Does the gateway believe what this peer says about the client? */
+/* Is the identity that of a gateway? */
+bool edge_is_gateway(const struct snapshot *s, struct str identity);
+
+/* Does the gateway believe what this peer says about the client? Only a stored MeshConfig can have
+ * hops without a list. */
 static inline bool edge_trusts_peer(const struct listener *l, const struct addr *peer)
 {
     return l->trusted_proxy_count > 0 ? edge_lists_proxy(l, peer) : l->trusted_hops > 0;
@@ -23,7 +27,16 @@ static inline bool edge_trusts_peer(const struct listener *l, const struct addr 
 /* Does the list of proxies decide who may send the header of the PROXY protocol? */
 static inline bool edge_limits_balancers(const struct listener *l)
 {
-    return l->takes_proxy_header && l->trusted_proxy_count > 0 && l->socket.n == 0;
+    return l->takes_proxy_header && !l->takes_any_balancer && l->socket.n == 0;
+}
+
+#define EDGE_LACKS_BALANCERS                                                                       \
+    "the gateway has proxy_protocol, and refuses all connections until its load balancer is in "   \
+    "defaultConfig.gatewayTopology.trustedProxies of the MeshConfig"
+
+static inline bool edge_lacks_balancers(const struct listener *l)
+{
+    return edge_limits_balancers(l) && l->trusted_proxy_count == 0;
 }
 
 static inline bool edge_takes_header_from(const struct listener *l, const struct addr *peer)

@@ -41,7 +41,8 @@ static bool needs_request_id(const struct exchange *x, const struct http_head *h
     return !http_get(h, STR("x-request-id"), &value) || value.n == 0;
 }
 
-#define CLIENT_CERT "x-forwarded-client-cert"
+#define CLIENT_CERT      "x-forwarded-client-cert"
+#define EXTERNAL_ADDRESS "x-envoy-external-address"
 
 static enum client_cert_rule rule_of_client_cert(const struct exchange *x)
 {
@@ -108,6 +109,61 @@ static void set_remote(struct exchange *x, const struct http_head *h, unsigned h
             x->info.listener, http_list(h, STR("x-forwarded-for"), false, &x->arena), hops);
 }
 
+static bool names_client(const struct http_head *h)
+{
+    for (size_t i = 0; i < h->count; i++) {
+        const struct str name = h->fields[i].name;
+
+        if (str_eq(name, STR("x-forwarded-for")) ||
+            (name.n == strlen(EXTERNAL_ADDRESS) &&
+             http_names_are_alike(name, STR(EXTERNAL_ADDRESS))))
+            return true;
+    }
+    return false;
+}
+
+/* May the caller of a service name another client? A gateway may, if it has read the request, and
+ * so may a member that is listed as a proxy. */
+static bool may_name_client(const struct exchange *x)
+{
+    const struct connection_info *c = &x->client->info;
+    const struct snapshot *s = x->snap->root;
+
+    if (c->is_from_gateway)
+        return true;
+    if (!c->is_mutual)
+        return false;
+    return str_eq(s->gateway_identities, STR(EVERY_MEMBER)) ||
+           edge_lists_proxy(x->info.listener, &c->remote) ||
+           (!x->client->is_relayed && !c->is_from_host && edge_is_gateway(s, c->peer_uri));
+}
+
+static void append_forwarded_for(struct exchange *x, struct http_head *h, const char *ip)
+{
+    const struct str before = http_list(h, STR("x-forwarded-for"), false, &x->arena);
+
+    http_set(h, STR("x-forwarded-for"),
+             before.n > 0 ? arena_printf(&x->arena, "%.*s,%s", STR_ARG(before), ip) : str_from(ip));
+}
+
+/* Decide whether the caller is believed about its client. The programs on a gateway's host can call
+ * with its identity, so their own address is added. */
+static void judge_named_client(struct exchange *x, struct http_head *h)
+{
+    const struct connection_info *c = &x->client->info;
+    const struct snapshot *s = x->snap->root;
+    char ip[ADDR_TEXT_MAX];
+
+    if (c->kind == LISTENER_INBOUND && may_name_client(x)) {
+        set_remote(x, h, 1);
+    } else if (c->kind == LISTENER_INBOUND) {
+        http_remove_alike(h, STR(EXTERNAL_ADDRESS));
+    } else if (edge_is_gateway(s, snapshot_caller_identity(s, x->info.listener))) {
+        http_remove_alike(h, STR(EXTERNAL_ADDRESS));
+        append_forwarded_for(x, h, addr_format_ip(connection_source(c), ip));
+    }
+}
+
 /* A gateway replaces the client's x-forwarded-proto unless trusted proxies are in front of it, and
  * appends the peer's address to x-forwarded-for. x-envoy-external-address is the client's address
  * as policies see it. */
@@ -122,8 +178,8 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
 
     if (at_edge && is_believed)
         set_remote(x, h, x->info.listener->trusted_hops);
-    else if (c->kind == LISTENER_INBOUND && c->is_mutual)
-        set_remote(x, h, 1);
+    else if (!at_edge && names_client(h))
+        judge_named_client(x, h);
     if (!is_believed || !get_scheme(h, &value))
         http_set(h, STR("x-forwarded-proto"), is_https ? STR("https") : STR("http"));
     /* HTTP/1 has no other field for the original scheme */
@@ -134,16 +190,13 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
         http_set(h, STR("x-forwarded-port"), str_of_uint(c->original.port, port));
     if (!at_edge)
         return;
-    addr_format_ip(&c->remote, ip);
-    value = http_list(h, STR("x-forwarded-for"), false, &x->arena);
-    value = value.n > 0 ? arena_printf(&x->arena, "%.*s,%s", STR_ARG(value), ip) : str_from(ip);
-    http_set(h, STR("x-forwarded-for"), value);
+    append_forwarded_for(x, h, addr_format_ip(&c->remote, ip));
     if (!edge_trusts_peer(x->info.listener, &c->remote))
         edge_add_forwarded(h, str_from(ip), is_https);
     if (x->info.remote.family)
         addr_format_ip(&x->info.remote, ip);
-    http_remove_alike(h, STR("x-envoy-external-address"));
-    http_add(h, STR("x-envoy-external-address"), str_from(ip));
+    http_remove_alike(h, STR(EXTERNAL_ADDRESS));
+    http_add(h, STR(EXTERNAL_ADDRESS), str_from(ip));
 }
 
 /* CGI and similar interfaces read "x_user" as "x-user", which rules and proxies may have set. gRPC
@@ -346,6 +399,7 @@ static void drop_forged_trailers(struct exchange *x)
     drop_fields_of_proxies(x, &kept);
     (void)drop_fields_of_rules(x, &kept); /* no authorizer sees trailers */
     http_remove_alike(&kept, STR(CLIENT_CERT));
+    http_remove_alike(&kept, STR(EXTERNAL_ADDRESS));
     s->in_trailers = kept.fields;
     s->in_trailer_count = kept.count;
 }

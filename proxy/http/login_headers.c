@@ -33,7 +33,7 @@ bool login_keeps(struct str name)
 
 bool login_is_guarded(const struct listener *l)
 {
-    return l->authorizer_count > 0 && l->kind == LISTENER_GATEWAY;
+    return l->authorizer_count > 0;
 }
 
 bool login_pattern_is_specific(const struct pattern *p)
@@ -58,7 +58,7 @@ bool login_is_header(const struct listener *l, struct str name)
         const struct authorizer *a = &l->authorizers[i];
 
         for (size_t k = 0; k < a->upstream_headers.count; k++) {
-            if (matches_alike(&a->upstream_headers.items[k], name) && login_is_guarded(l))
+            if (matches_alike(&a->upstream_headers.items[k], name))
                 return !login_keeps(name);
         }
     }

@@ -1,7 +1,7 @@
 /* The headers in which an authorizer names the client to the application: those of
  * headersToUpstreamOnAllow.
  *
- * An application cannot tell whether the authorizer was asked. So a gateway takes a client's own
+ * An application cannot tell whether the authorizer was asked. So a listener takes a client's own
  * values out of every request, whatever its host and path, with '-' or '_' in their names.
  *
  * Flow:      exchange_request.c removes them before any rule sees the request. An authorizer that

@@ -45,6 +45,14 @@ check_agent() {
     fi
 }
 
+lacks_balancers() {
+    [ -r "$state" ] && ! grep -q '"trustedProxies":\["\|"proxyProtocol":{}' "$state" || return 1
+    for file in "$config"/services.d/*.ini; do
+        [ -r "$file" ] && setting "$file" proxy_protocol | grep -qiE '^(true|on|yes)$' && return
+    done
+    return 1
+}
+
 case $release in
 0.[1-7].*) reasons="- This machine has release $release." ;;
 0.8.*) reasons=$([ ! -r "$config/server.ini" ] || check_server "${3:-}"; level=; check_agent) ;;
@@ -66,3 +74,13 @@ calls, so first raise the level with release 0.8.0, where you can lower it again
 END
     exit 1
 }
+case $release in
+0.8.*) ! lacks_balancers || {
+    cat <<END
+This release of weft cannot be installed yet:
+- A gateway of this machine has proxy_protocol, which is now taken only from listed peers.
+List its load balancer in defaultConfig.gatewayTopology.trustedProxies of the MeshConfig first.
+END
+    exit 1
+} ;;
+esac

@@ -36,6 +36,16 @@ def provokes_failures(scenario: Scenario) -> bool:
     return any("x-do" in request.get("headers", {}) for request in scenario.requests)
 
 
+def with_trusted_proxies(short: Json) -> Json:
+    """Istio believes every peer about the client. weft needs a list of them."""
+    topology = short["spec"].get("defaultConfig", {}).get("gatewayTopology", {})
+    if not topology.keys() & {"numTrustedProxies", "proxyProtocol"}:
+        return short
+    peers = ["0.0.0.0/0", "::/0"] if "numTrustedProxies" in topology else ["10.77.0.0/24", "fd77::/64"]
+    config = {**short["spec"]["defaultConfig"], "gatewayTopology": {**topology, "trustedProxies": peers}}
+    return {**short, "spec": {**short["spec"], "defaultConfig": config}}
+
+
 class Weft(Rig):
     def __init__(self) -> None:
         super().__init__()
@@ -76,7 +86,7 @@ class Weft(Rig):
 
     def replace_documents(self, documents: list[Json]) -> str | None:
         """Returns why weft refuses them, if it does."""
-        text = self.text_of(map(document, SERVICES + documents))
+        text = self.text_of(document(with_trusted_proxies(d)) for d in SERVICES + documents)
         status, answer = self.api("POST", "/v1/apply?owner=replay&prune=true", text.encode())
         return None if status == 200 else str(answer)
 

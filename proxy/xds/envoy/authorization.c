@@ -120,6 +120,26 @@ static bool is_of_partner(const struct listener *l, enum attribute a)
     return attribute_scope(a) == SCOPE_PEER && l->tls && l->tls->client != TLS_CLIENT_MESH;
 }
 
+static void fill_unbelieved(struct msg m)
+{
+    m = msg_at(m, "sourced_metadata.metadata_matcher");
+    msg_word(m, "filter", ENVOY_METADATA);
+    msg_word(m, "path[].key", ENVOY_UNBELIEVED);
+    msg_bool(m, "value.present_match", true);
+}
+
+/* At a service, Envoy takes remote_ip from the x-forwarded-for of any member. */
+static void fill_client_of_service(struct msg m, const struct cidr *subnet)
+{
+    struct msg named = msg_at(m, "or_ids.ids[].and_ids"),
+               direct = msg_at(m, "or_ids.ids[].and_ids");
+
+    fill_unbelieved(msg_at(named, "ids[].not_id"));
+    envoy_subnet(msg_at(named, "ids[].remote_ip"), subnet);
+    fill_unbelieved(msg_at(direct, "ids[]"));
+    envoy_subnet(msg_at(direct, "ids[].direct_remote_ip"), subnet);
+}
+
 /* False: Envoy has nothing for this attribute. */
 static bool fill_value(struct msg m, const struct listener *l, const struct condition *c,
                        const struct pattern *p)
@@ -138,6 +158,8 @@ static bool fill_value(struct msg m, const struct listener *l, const struct cond
                    : a == ATTRIBUTE_TOKEN_PRESENTER ? STR("azp")
                                                     : c->attribute.name,
                    p->kind, p->text);
+    else if (a == ATTRIBUTE_DOWNSTREAM_REMOTE_IP && l->kind == LISTENER_INBOUND)
+        fill_client_of_service(m, &p->subnet);
     else if (a == ATTRIBUTE_DOWNSTREAM_REMOTE_IP)
         envoy_subnet(msg_at(m, "remote_ip"), &p->subnet);
     else if (a == ATTRIBUTE_DOWNSTREAM_DIRECT_REMOTE_IP)
@@ -202,7 +224,7 @@ static struct str spellings_key(struct arena *a, const struct attribute_ref *att
     return is_header ? arena_printf(a, ENVOY_FIELD "%.*s", STR_ARG(name)) : STR_NONE;
 }
 
-/* Envoy does not know the clients of trusted proxies; its remote_ip is the proxy. */
+/* Without a number of hops, Envoy does not know the clients of trusted proxies; its remote_ip is the proxy. */
 static void fill_proxies(struct msg m, const struct listener *l)
 {
     for (size_t i = 0; i < l->trusted_proxy_count; i++)
@@ -211,7 +233,8 @@ static void fill_proxies(struct msg m, const struct listener *l)
 
 static bool is_behind_proxies(const struct listener *l, const struct condition *c)
 {
-    return c->attribute.id == ATTRIBUTE_DOWNSTREAM_REMOTE_IP && l->trusted_proxy_count > 0;
+    return c->attribute.id == ATTRIBUTE_DOWNSTREAM_REMOTE_IP && l->kind == LISTENER_GATEWAY &&
+           l->trusted_proxy_count > 0 && l->trusted_hops == 0;
 }
 
 /* Each spelling that could lead elsewhere must match too, unless a value names parameters. */

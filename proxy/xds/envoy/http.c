@@ -11,6 +11,7 @@
 #define EDGE_STREAM_WINDOW     (64u << 10)
 #define EDGE_CONNECTION_WINDOW (1u << 20)
 #define UNREACHABLE_HOPS       (1u << 20) /* more than x-forwarded-for can list */
+#define MANAGER_FILTER         "envoy.filters.network.http_connection_manager"
 #define SCREEN_FILTER          "weft.screen"
 #define WEBSOCKET              "websocket"
 
@@ -91,8 +92,9 @@ static enum client_cert_rule rule_for_strangers(enum client_cert_rule rule)
     return rule == CLIENT_CERT_APPEND ? CLIENT_CERT_SET : rule;
 }
 
-/* Envoy takes the client's address from the end of x-forwarded-for, as an agent does for members.
- * For others it must keep that of the connection, which it does if the list is too short. */
+/* Envoy takes the client's address from the end of x-forwarded-for for all members; screen.c marks
+ * the requests of those that are no gateways. For other callers it must keep the address of the
+ * connection, which it does if the list is too short. */
 static void add_inbound(struct msg m, const struct own_headers *h, bool is_mutual)
 {
     struct msg mapper, header;
@@ -131,12 +133,13 @@ static void add_edge(struct translator *t, struct msg m, const struct listener *
         envoy_problem(t, "Envoy does not get a Gateway's compression or error pages; remove them, "
                          "or use an agent");
     msg_bool(m, "use_remote_address", true);
-    if (l->trusted_proxy_count > 0)
+    if (l->trusted_proxy_count > 0 && l->trusted_hops == 0 && !l->takes_proxy_header)
         envoy_problem(t,
-                      "listener %.*s: Envoy does not get trustedProxies, so rules about addresses "
-                      "refuse the clients of these proxies; use numTrustedProxies",
+                      "listener %.*s: Envoy cannot find the clients of trustedProxies, so rules "
+                      "about addresses refuse them; add numTrustedProxies",
                       STR_ARG(l->name));
-    msg_uint(m, "xff_num_trusted_hops", l->trusted_proxy_count > 0 ? 0 : l->trusted_hops);
+    if (l->trusted_proxy_count == 0) /* see envoy_add_proxy_chains */
+        msg_uint(m, "xff_num_trusted_hops", l->trusted_hops);
     msg_duration(m, "request_headers_timeout", EDGE_HEAD_MS);
     msg_uint(m, "http2_protocol_options.max_concurrent_streams", EDGE_STREAMS);
     msg_uint(m, "http2_protocol_options.initial_stream_window_size", EDGE_STREAM_WINDOW);
@@ -149,6 +152,64 @@ static void add_edge(struct translator *t, struct msg m, const struct listener *
         msg_word(m, "common_http_protocol_options.headers_with_underscores_action", "DROP_HEADER");
 }
 
+/* Envoy refuses a listener that has one range twice. */
+static void add_range(struct msg chain, const struct cidr *range, struct map *seen)
+{
+    if (!map_put(seen, (struct str){(const char *)range, sizeof(*range)}, seen))
+        envoy_subnet(msg_at(chain, "filter_chain_match.source_prefix_ranges[]"), range);
+}
+
+/* A range of all addresses would tie with the chain that has none, so it is given as two halves. */
+static void add_proxy_ranges(struct msg chain, const struct listener *l)
+{
+    struct map seen = {0};
+
+    for (size_t i = 0; i < l->trusted_proxy_count; i++) {
+        struct cidr range;
+
+        memcpy(&range, &l->trusted_proxies[i].subnet, sizeof(range)); /* with its padding */
+        if (range.bits == 0) {
+            range.bits = 1;
+            add_range(chain, &range, &seen);
+            range.base.ip[0] = 0x80;
+        }
+        add_range(chain, &range, &seen);
+    }
+    map_done(&seen);
+}
+
+/* Return the connection manager of a chain, or NULL. It is the last filter. */
+static struct node *manager_of(const struct node *chain)
+{
+    struct node *filter = node_first(chain, "filters");
+
+    while (filter && filter->next)
+        filter = filter->next;
+    return str_eq(node_text(filter, "name"), STR(MANAGER_FILTER))
+               ? node_path(filter, "typed_config")
+               : NULL;
+}
+
+void envoy_add_proxy_chains(struct msg listener, const struct listener *l)
+{
+    struct node *chains = node_path(listener.node, "filter_chains");
+    const struct node *chain = chains ? chains->first : NULL;
+
+    if (!chain || l->trusted_hops == 0 || l->trusted_proxy_count == 0)
+        return;
+    for (size_t left = chains->count; left > 0; left--, chain = chain->next) {
+        struct msg copy = {listener.arena, NULL};
+
+        if (!manager_of(chain))
+            continue;
+        copy.node = node_copy(copy.arena, chain);
+        msg_uint((struct msg){copy.arena, manager_of(copy.node)}, "xff_num_trusted_hops",
+                 l->trusted_hops);
+        add_proxy_ranges(copy, l);
+        node_append(chains, copy.node);
+    }
+}
+
 void envoy_http(struct translator *t, struct msg chain, const struct listener *l, bool is_mutual)
 {
     enum path_mode mode = snapshot_path_mode(t->rules, l->kind);
@@ -158,8 +219,7 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
     envoy_mark_chain(t, chain, l, NULL);
     envoy_admit_balancers(chain, l);
     envoy_extensions(t, chain, l, BIT(EXTENSION_PHASES) - 1, true);
-    m = msg_extension(chain, "filters[]", "envoy.filters.network.http_connection_manager",
-                      MSG_HTTP_CONNECTION_MANAGER);
+    m = msg_extension(chain, "filters[]", MANAGER_FILTER, MSG_HTTP_CONNECTION_MANAGER);
     msg_text(m, "stat_prefix", l->name);
     add_filters(t, m, l);
     envoy_routes(t, m, l);

@@ -58,6 +58,11 @@ static void add_key(struct translator *t, struct msg actions, struct msg descrip
     case LIMIT_KEY_NONE:
         return;
     case LIMIT_KEY_ADDRESS:
+        if (t->listener->kind == LISTENER_INBOUND) {
+            msg_text(add_metadata(actions, "key", ENVOY_METADATA), "metadata_key.path[].key",
+                     envoy_reading(t, STR(ENVOY_NETWORK)));
+            break;
+        }
         msg_uint(actions, "actions[].masked_remote_address.v6_prefix_mask_len", NETWORK6_BITS);
         add_entry(descriptor, "masked_remote_address", STR_NONE);
         return;

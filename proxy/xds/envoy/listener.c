@@ -4,7 +4,8 @@
 #include "proxy/xds/envoy/parts.h"
 
 #include "mesh/snapshot/extension.h"
-#include "proxy/auth/authenticate.h"
+#include "mesh/snapshot/refusals.h"
+#include "proxy/http/edge_headers.h"
 #include "proxy/http/route.h"
 
 #define SILENCE_MS                                                                                 \
@@ -78,6 +79,23 @@ static struct msg add_tcp_proxy(struct translator *t, struct msg chain, const st
     return f.config;
 }
 
+/* Envoy cannot tell whether other bytes turn out to be a request, so their chain gets no filters.
+ * A RateLimit alone must not drain it, and so closes it by a policy (policies.c). */
+static bool closes_other_protocols(struct translator *t, const struct listener *l)
+{
+    if (!listener_reads_requests(l))
+        return false;
+    if (l->protocol == APP_SNIFF)
+        envoy_problem(t,
+                      "%.*s: %s applies, so Envoy closes connections that are not HTTP; declare "
+                      "the protocol of the service",
+                      STR_ARG(l->name),
+                      l->token_count > 0   ? "a RequestAuthentication"
+                      : l->limit_count > 0 ? "a RateLimit"
+                                           : "an extension");
+    return l->token_count > 0 || l->limit_count == 0;
+}
+
 static void add_tcp(struct translator *t, struct msg chain, const struct listener *l,
                     const struct tcp_route *r)
 {
@@ -86,7 +104,7 @@ static void add_tcp(struct translator *t, struct msg chain, const struct listene
 
     if (r)
         envoy_need(t, r->pending);
-    if (!r || r->cluster_count == 0)
+    if (!r || r->cluster_count == 0 || closes_other_protocols(t, l))
         return; /* a chain without filters closes the connection */
     t->listener = l;
     envoy_mark_chain(t, chain, l, r);
@@ -125,13 +143,8 @@ static void fill_inbound(struct translator *t, struct msg chain, const struct li
         envoy_server_tls(t, msg_at(chain, "transport_socket"), l, is_http);
     if (is_http)
         envoy_http(t, chain, l, ends_tls && !l->tls);
-    else if (!listener_verifies_tokens(l))
+    else
         add_tcp(t, chain, l, &(struct tcp_route){.clusters = &app, .cluster_count = 1});
-    else if (l->protocol == APP_SNIFF) /* an agent closes those that may carry a request */
-        envoy_problem(t,
-                      "%.*s: a RequestAuthentication applies, so Envoy closes connections that "
-                      "are not HTTP; declare the protocol of the service",
-                      STR_ARG(l->name));
 }
 
 static void add_mesh_chains(struct translator *t, struct msg m, const struct listener *l)
@@ -302,11 +315,14 @@ void envoy_listeners(struct translator *t)
             continue;
         envoy_address(msg_at(m, "address"), &l->at, l->socket);
         add_ipv6(t, m, l);
+        if (edge_lacks_balancers(l))
+            envoy_problem(t, EDGE_LACKS_BALANCERS);
         msg_word(m, "traffic_direction", l->kind == LISTENER_INBOUND ? "INBOUND" : "OUTBOUND");
         add_listener_filters(t, m, l);
         if (l->kind == LISTENER_INBOUND)
             add_inbound_chains(t, m, l);
         else
             add_routing_chains(t, m, l);
+        envoy_add_proxy_chains(m, l);
     }
 }

@@ -20,13 +20,15 @@
 /* Our namespace of metadata, and its keys. screen.c also sets ":authority", ":method" and ":path"
  * to lists of other spellings, and a limit's path prefix to "yes" if the request has it. */
 #define ENVOY_METADATA      "weft"
-#define ENVOY_RULE          "rule"     /* of a route: the name of its rule */
-#define ENVOY_PEER          "peer"     /* the URI in the client's certificate */
-#define ENVOY_FIELD         "field "   /* before a header's name: the list of its values */
-#define ENVOY_JOINED        "joined "  /* the same: their text with commas, if it is repeated */
-#define ENVOY_PATH_RESOLVED "resolved" /* these three are set along with ":path" */
-#define ENVOY_PATH_MOVED    "moved"    /* resolved only if it has ".." */
-#define ENVOY_PATH_BARE     "bare"     /* before 1, 2 or 3: without parameters */
+#define ENVOY_RULE          "rule"       /* of a route: the name of its rule */
+#define ENVOY_PEER          "peer"       /* the URI in the client's certificate */
+#define ENVOY_UNBELIEVED    "unbelieved" /* set if the caller of a service may not name a client */
+#define ENVOY_NETWORK       "network"    /* the IPv4 address of a service's client, or its /64 */
+#define ENVOY_FIELD         "field "     /* before a header's name: the list of its values */
+#define ENVOY_JOINED        "joined "    /* the same: their text with commas, if it is repeated */
+#define ENVOY_PATH_RESOLVED "resolved"   /* these three are set along with ":path" */
+#define ENVOY_PATH_MOVED    "moved"      /* resolved only if it has ".." */
+#define ENVOY_PATH_BARE     "bare"       /* before 1, 2 or 3: without parameters */
 
 /* Of drain.c. The maps lead from names and digests to members of the two records. */
 struct drains {
@@ -149,6 +151,8 @@ struct str envoy_tcp_route_name(struct arena *a, const struct listener *l,
                                 const struct tcp_route *r);
 /* `is_mutual`: callers of this chain have the mesh's mutual TLS. */
 void envoy_http(struct translator *t, struct msg chain, const struct listener *l, bool is_mutual);
+/* Copy the HTTP chains of a gateway for its trusted proxies, whose x-forwarded-for these believe. */
+void envoy_add_proxy_chains(struct msg listener, const struct listener *l);
 struct str envoy_table_name(struct arena *a, const struct listener *l);
 void envoy_routes(struct translator *t, struct msg manager, const struct listener *l);
 /* Have screen.c set this key of our metadata, and return the key. */

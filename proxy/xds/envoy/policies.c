@@ -2,6 +2,7 @@
  * policy applies to the next request or connection. drain.c ends those that are open. */
 #include "proxy/xds/envoy/parts.h"
 
+#include "mesh/snapshot/refusals.h"
 #include "proxy/auth/authorize.h"
 #include "proxy/http/edge_headers.h"
 
@@ -41,6 +42,8 @@ void envoy_admit_balancers(struct msg chain, const struct listener *l)
         return;
     rules = msg_at(add_inline(chain, true), "rules");
     msg_word(rules, "action", "ALLOW");
+    if (l->trusted_proxy_count == 0)
+        return;
     policy = msg_at(rules, "policies.balancers");
     msg_bool(policy, "permissions[].any", true);
     for (size_t i = 0; i < l->trusted_proxy_count; i++)
@@ -133,6 +136,18 @@ static void add_unasked(struct translator *t, struct msg config, bool is_tcp, bo
 
 /* ---- TCP ---- */
 
+/* Add a policy to the rules that deny, and return it. The caller says whom it denies. */
+static struct msg add_denial(struct msg rules, const char *name)
+{
+    struct msg policy;
+
+    if (rules.node->count == 0)
+        msg_word(rules, "action", "DENY");
+    policy = msg_entry(msg_at(rules, "policies"), str_from(name));
+    msg_bool(policy, "permissions[].any", true);
+    return policy;
+}
+
 /* Two filters could not change at the same moment. So the one that denies also judges the ALLOW
  * rules, and leaves the result in the metadata for a filter that never changes. */
 static void add_tcp_verdict(struct translator *t, struct msg chain)
@@ -141,6 +156,8 @@ static void add_tcp_verdict(struct translator *t, struct msg chain)
 
     add_unasked(t, config, true, false);
     add_sets(t, chain, config, "rules", (struct choice){POLICY_DENY, true, false});
+    if (listener_reads_requests(t->listener))
+        msg_bool(add_denial(msg_at(config, "rules"), "unread"), "principals[].any", true);
     add_sets(t, chain, config, "shadow_rules", (struct choice){POLICY_ALLOW, true, false});
     msg_word(config, "shadow_rules_stat_prefix", ALLOW_PREFIX);
     envoy_rbac_filter(t, chain, STR("policies"), config, true);
@@ -179,26 +196,15 @@ static struct msg http_sets(struct translator *t, struct msg manager, enum polic
     return config;
 }
 
-/* For plaintext connections that began before mutual TLS was required. */
-static void deny_plaintext(struct msg rules)
-{
-    struct msg policy;
-
-    if (rules.node->count == 0)
-        msg_word(rules, "action", "DENY");
-    policy = msg_at(rules, "policies.strict");
-    msg_bool(policy, "permissions[].any", true);
-    msg_at(policy, "principals[].not_id.authenticated");
-}
-
 static void add_http_policies(struct translator *t, struct msg manager, const struct listener *l)
 {
     struct msg deny;
 
     envoy_rbac_filter(t, manager, STR("weft.audit"), http_sets(t, manager, POLICY_AUDIT), false);
     deny = http_sets(t, manager, POLICY_DENY);
+    /* for plaintext connections that began before mutual TLS was required */
     if (l->kind == LISTENER_INBOUND && l->mtls == MTLS_STRICT)
-        deny_plaintext(msg_at(deny, "rules"));
+        msg_at(add_denial(msg_at(deny, "rules"), "strict"), "principals[].not_id.authenticated");
     envoy_rbac_filter(t, manager, STR("weft.deny"), deny, false);
     put_in_table(t, manager, STR(ALLOW_FILTER), http_sets(t, manager, POLICY_ALLOW));
     /* It refuses a request that has no route, and so has passed no other filter. */

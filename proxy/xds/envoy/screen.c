@@ -67,12 +67,52 @@ static const char paths_code[] =
     "  end\n"
     "end\n";
 
+/* An address is compared as its family and its bits, in a text such as "411000000...". */
+static const char addresses_code[] =
+    "local function add_bits(bits, number, count)\n"
+    "  for i = count - 1, 0, -1 do bits[#bits + 1] = math.floor(number / 2 ^ i) % 2 end\n"
+    "end\n"
+    "local function bits_of(ip)\n"
+    "  local four, bits = ip:match('%d+%.[%d.]+$'), {}\n"
+    "  for part in (four or ''):gmatch('%d+') do add_bits(bits, tonumber(part), 8) end\n"
+    "  if four then return '4' .. table.concat(bits) end\n"
+    "  ip = ip:gsub('::', (':0'):rep(8 - select(2, ip:gsub('%x+', ''))) .. ':')\n"
+    "  for part in ip:gmatch('%x+') do add_bits(bits, tonumber(part, 16), 16) end\n"
+    "  return '6' .. table.concat(bits)\n"
+    "end\n"
+    "local function ip_of(address)\n"
+    "  return address:match('^%[(.*)%]') or address:match('^[^:]*')\n"
+    "end\n"
+    "local function is_proxy(ip)\n"
+    "  local bits = proxies[1] and bits_of(ip)\n"
+    "  for _, prefix in ipairs(proxies) do\n"
+    "    if bits:sub(1, #prefix) == prefix then return true end\n"
+    "  end\n"
+    "end\n"
+    "local function may_name_client(info)\n"
+    "  local tls = has_members and info:downstreamSslConnection()\n"
+    "  return tls and (gateways[tls:uriSanPeerCertificate()[1] or ''] or\n"
+    "                  is_proxy(ip_of(info:downstreamDirectRemoteAddress())))\n"
+    "end\n"
+    "local function read_client(note, info, is_named)\n"
+    "  local is_believed = is_named and may_name_client(info)\n"
+    "  if is_named and not is_believed then note('" ENVOY_UNBELIEVED "', 'yes') end\n"
+    "  if reads_network then\n"
+    "    local at = is_believed and info:downstreamRemoteAddress()\n"
+    "    at = at or info:downstreamDirectRemoteAddress()\n"
+    "    note('" ENVOY_NETWORK "', bits_of(ip_of(at)):sub(1, 65))\n"
+    "  end\n"
+    "  return is_believed\n"
+    "end\n";
+
 /* Envoy has appended the peer's address to x-forwarded-for, and has set x-forwarded-proto and
  * perhaps x-forwarded-port. */
 static const char headers_code[] =
-    "local function is_forged(name, plain)\n"
+    "local function is_forged(name, plain, is_first)\n"
     "  local is_own = name == plain\n"
     "  if plain == 'x-forwarded-client-cert' then return not is_own end\n"
+    "  if plain == 'x-envoy-external-address' and is_first and not is_gateway then return true "
+    "end\n"
     "  if dropped[plain] or ((drops_dots or edited[plain]) and not is_own) then return true end\n"
     "  if is_gateway and (forwarding[plain] or plain:find('^x%-forwarded')) then\n"
     "    if not is_own or (is_first and not written[name]) then return true end\n"
@@ -82,11 +122,11 @@ static const char headers_code[] =
     "    if plain:find(pattern) and not kept[name] and not forwarding[name] then return true end\n"
     "  end\n"
     "end\n"
-    "local function read_headers(note, headers)\n"
+    "local function read_headers(note, headers, is_first)\n"
     "  local forged, values = {}, {}\n"
     "  for name, value in pairs(headers) do\n"
     "    local plain = name:gsub('[_.]', '-')\n"
-    "    if name:sub(1, 1) ~= ':' and is_forged(name, plain) then\n"
+    "    if name:sub(1, 1) ~= ':' and is_forged(name, plain, is_first) then\n"
     "      forged[#forged + 1] = name\n"
     "    else\n"
     "      for _, judged in ipairs(fields[plain] or {}) do\n"
@@ -142,7 +182,8 @@ static const char main_code[] =
     "  local headers = h:headers()\n"
     "  local path = (headers:get(':path') or ''):match('^[^?#]*')\n"
     "  local method = headers:get(':method') or ''\n"
-    "  local ip = is_first and (headers:get('x-forwarded-for') or ''):match('([^, ]*)$')\n"
+    "  local forwarded, is_first = headers:get('x-forwarded-for'), nil\n"
+    "  local ip = is_gateway and (forwarded or ''):match('([^, ]*)$')\n"
     "  local tls = reads_peer and h:streamInfo():downstreamSslConnection()\n"
     "  local function note(key, value)\n"
     "    h:streamInfo():dynamicMetadata():set('" ENVOY_METADATA "', key, value)\n"
@@ -150,12 +191,14 @@ static const char main_code[] =
     "  if next(revoked) and is_revoked(h:streamInfo()) then return '403' end\n"
     "  if cleans_paths and is_refused(path) then return '400' end\n"
     "  read_path(note, path)\n"
-    "  read_headers(note, headers)\n"
+    "  if is_gateway then is_first = not (trusts_all or is_proxy(ip))\n"
+    "  else is_first = not read_client(note, h:streamInfo(), forwarded) end\n"
+    "  read_headers(note, headers, is_first)\n"
     "  if not (headers:get('x-forwarded-proto') or ''):find('^https?$') then\n"
     "    headers:replace('x-forwarded-proto', is_tls and 'https' or 'http')\n"
     "  end\n"
     "  for _, s in ipairs(schemes) do spell_scheme(headers, s[1], s[2]) end\n"
-    "  if ip then add_forwarded(headers, ip) end\n"
+    "  if ip and is_first then add_forwarded(headers, ip) end\n"
     "  if reads_host then read_host(note, headers:get(':authority') or '') end\n"
     "  if method:find('%l') then note(':method', {method:upper()}) end\n"
     "  if tls then note('" ENVOY_PEER "', tls:uriSanPeerCertificate()[1] or '') end\n"
@@ -268,7 +311,6 @@ static void add_forged_headers(struct translator *t, struct buf *b, const struct
 
     add_flag(b, "is_gateway", is_gateway);
     add_flag(b, "is_tls", l->tls);
-    add_flag(b, "is_first", is_gateway && !edge_trusts_peer(l, &(struct addr){0}));
     add_flag(b, "drops_dots", is_gateway && l->underscores_by_default && l->authorizer_count > 0);
     add_all_edited(b, l);
     add_set(b, "forwarding", edge_forwarding_headers);
@@ -306,16 +348,38 @@ static void add_schemes(struct buf *b, const struct listener *l)
     buf_adds(b, "}\n");
 }
 
+static bool has_members(const struct listener *l)
+{
+    return l->tls ? l->tls->client == TLS_CLIENT_MESH : l->kind == LISTENER_INBOUND;
+}
+
+/* Write who may name a client. A gateway without a number of hops believes nobody. */
+static void add_believed(const struct translator *t, struct buf *b, const struct listener *l)
+{
+    const bool is_gateway = l->kind == LISTENER_GATEWAY;
+
+    add_flag(b, "has_members", has_members(l));
+    add_flag(b, "trusts_all", l->trusted_hops > 0 && l->trusted_proxy_count == 0);
+    add_string(b, "local gateways, proxies = {}, {}\nfor name in (",
+               is_gateway ? STR_NONE : t->rules->gateway_identities, false,
+               "):gmatch('%S+') do gateways[name] = true end\nfor bits in ('");
+    for (size_t i = 0; (!is_gateway || l->trusted_hops > 0) && i < l->trusted_proxy_count; i++) {
+        const struct cidr *subnet = &l->trusted_proxies[i].subnet;
+
+        buf_printf(b, " %u", subnet->base.family);
+        for (unsigned k = 0; k < subnet->bits; k++)
+            buf_addc(b, subnet->base.ip[k / 8] & (0x80u >> k % 8) ? '1' : '0');
+    }
+    buf_adds(b, "'):gmatch('%d+') do proxies[#proxies + 1] = bits end\n");
+}
+
 /* They are in one text, because a Lua function can have only so many constants. */
 static void add_revoked(const struct translator *t, struct buf *b, const struct listener *l)
 {
-    const bool has_mesh_callers =
-        l->tls ? l->tls->client == TLS_CLIENT_MESH : l->kind == LISTENER_INBOUND;
-
     buf_printf(b,
                "local revoked = {}\n"
                "for serial in ('%.*s'):gmatch('%%x+') do revoked[serial] = true end\n",
-               STR_ARG(has_mesh_callers ? t->in->revoked_serials : STR_NONE));
+               STR_ARG(has_members(l) ? t->in->revoked_serials : STR_NONE));
 }
 
 /* `keys` are those of the metadata that rules read. */
@@ -325,6 +389,7 @@ static void add_readings(struct translator *t, struct buf *b, const struct liste
     add_flag(b, "cleans_paths", snapshot_path_mode(t->rules, l->kind) != PATH_AS_IS);
     add_flag(b, "reads_host", node_get(keys, STR(":authority")));
     add_flag(b, "reads_peer", node_get(keys, STR(ENVOY_PEER)));
+    add_flag(b, "reads_network", node_get(keys, STR(ENVOY_NETWORK)));
     buf_printf(b, "local own_port = ':%u'\nlocal prefixes = {", l->at.port);
     for (const struct node *n = keys->first; n; n = n->next) {
         if (str_starts(n->key, STR("/")))
@@ -354,9 +419,10 @@ void envoy_screen(struct translator *t, struct msg m, const struct listener *l)
     buf_init(&code, SIZE_MAX / 2); /* the size of the documents bounds it */
     add_forged_headers(t, &code, l);
     add_schemes(&code, l);
+    add_believed(t, &code, l);
     add_revoked(t, &code, l);
     add_readings(t, &code, l, t->readings.node);
-    buf_printf(&code, "%s%s%s", paths_code, headers_code, main_code);
+    buf_printf(&code, "%s%s%s%s", paths_code, addresses_code, headers_code, main_code);
     msg_text(m, "source_code.inline_string", arena_str(m.arena, buf_str(&code)));
     buf_done(&code);
 }

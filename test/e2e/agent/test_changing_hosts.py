@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import APP
+from fixtures.documents import mesh_config
 from host_setups import must
 from mesh import PATIENCE, Mesh, binary, wait_until
 
@@ -154,6 +155,9 @@ def test_a_gateway_serves_a_floating_address_when_it_arrives(m):
 
 def test_the_health_port_of_a_gateway_takes_the_proxy_header_of_haproxy(m):
     h, balancer = gateway(m, "edge", ["0.0.0.0"], proxy_protocol="true"), m["stranger"]
+    assert "until its load balancer is in" in str(h.status()["problems"])
+    m.apply(mesh_config({"defaultConfig": {"gatewayTopology": {"trustedProxies": [balancer.ip4]}}}))
+    assert "load balancer" not in str(h.status()["problems"])
     (balancer.dir / "haproxy.cfg").write_text(HAPROXY.format(h.ip4))
     haproxy = balancer.start("haproxy", "haproxy", "-db", "-f", "haproxy.cfg")
     for name in ("v1", "v2", "plain"):

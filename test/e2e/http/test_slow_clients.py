@@ -6,6 +6,7 @@ import threading
 import time
 
 import pytest
+from fixtures.documents import mesh_config
 from fixtures.http2 import ENTRY
 from fixtures.standalone import Edge, front
 from mesh import PATIENCE, free_port, wait_until
@@ -18,6 +19,8 @@ class Door(Edge):
         self.access_log, self.files, self.origin = where / "access.log", files, Origin()
         self.to = ("127.0.0.1", free_port())
         self.write("services.d/door.ini", f"[gateway door]\nlabel.istio = ingressgateway\n{section}")
+        if "proxy_protocol" in section:
+            self.write("mesh.yaml", mesh_config({"defaultConfig": {"gatewayTopology": {"trustedProxies": ["127.0.0.1"]}}}))
         rule = "  - route: [{destination: {host: app.test}}]\n"
         self.write("all.yaml", front(rule, ("http", "HTTP", self.to[1]), bind="0.0.0.0") +
                    ENTRY.format(name="app", protocol="HTTP", port=self.origin.port))

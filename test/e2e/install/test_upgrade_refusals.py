@@ -5,6 +5,7 @@ import shutil
 import subprocess
 
 import pytest
+from fixtures.documents import mesh_config
 from fixtures.upgrades import route, set_keys
 from machine import Site, package
 from mesh import APP, ROOT, Mesh, binary, wait_until
@@ -71,6 +72,17 @@ def test_the_script_refuses_only_with_a_reason(tmp_path, release, files, answer,
             assert reason in done.stdout and STEP in done.stdout and done.stdout.count("\n- ") == 1
         else:
             assert done.stdout == ""
+
+
+def test_a_gateway_with_the_proxy_protocol_is_refused_until_its_balancer_is_listed(monkeypatch):
+    new = binary()
+    monkeypatch.setenv("WEFT_BIN", program_of(LAST))
+    with Mesh() as m:
+        m.server()
+        edge = m.host("edge").service("edge", None, kind="gateway", proxy_protocol="true").join().settle()
+        assert "trustedProxies of the MeshConfig first" in edge.run(new, "upgrade", "check").stdout
+        m.apply(mesh_config({"defaultConfig": {"gatewayTopology": {"trustedProxies": ["192.0.2.1"]}}}))
+        assert edge.settle().run(new, "upgrade", "check").returncode == 0
 
 
 def test_upgrade_check_refuses_until_the_level_is_raised(monkeypatch):

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 from conftest import APP
-from fixtures.documents import document
+from fixtures.documents import document, mesh_config
 from mesh import ON_ENVOY, Mesh, wait_until
 
 GATEWAY = """
@@ -57,6 +57,8 @@ def ask(m, headers=None, host="outsider", to=None):
 
 
 def trust(m, **topology):
+    if "numTrustedProxies" in topology:
+        topology["trustedProxies"] = [m["outsider"].ip4]
     configure(m, gatewayTopology=topology)
 
 
@@ -120,6 +122,32 @@ def test_the_address_of_a_client_is_what_trusted_proxies_say(m):
     finally:
         m.delete("meshconfig", "default", ns="istio-system", sync=False)
         m.delete("authorizationpolicy", "gate", sync=False)
+        m.delete("authorizationpolicy", "web")
+
+
+@pytest.mark.parametrize("topology", [{"numTrustedProxies": 1}, {"proxyProtocol": {}}])
+def test_proxies_must_be_listed(m, topology):
+    done = m.control.weft("apply", "-f", "-", text=mesh_config({"defaultConfig": {"gatewayTopology": topology}}))
+    assert done.returncode != 0 and "trustedProxies" in done.stderr
+
+
+def test_a_service_believes_only_a_gateway_or_a_listed_member(m):
+    said = {"x-forwarded-for": "192.0.2.7", "x-envoy-external-address": "192.0.2.7"}
+    said["x_envoy_external_address"] = "192.0.2.7"
+    callers = [("client", "http://web:8080/"), ("outsider", f"http://{m['app'].ip4}:8080/"), ("outsider", None)]
+    callers += [] if ON_ENVOY else [("edge", "http://web:8080/"), ("app", "http://web:8080/")]
+    for host, to in callers:
+        seen = [v for k, v in ask(m, said, host, to)[1] if k.replace("_", "-") == "x-envoy-external-address"]
+        assert seen == ([] if to else [m["outsider"].ip4]), host
+    try:
+        only_from(m, "web", "192.0.2.0/24")
+        assert {ask(m, said, host, to)[0] for host, to in callers} == {403}
+        only_from(m, "web", m["client"].ip4)
+        assert ask(m, said, *callers[0])[0] == 200
+        trust(m, trustedProxies=[m["client"].ip4])
+        assert ask(m, said, *callers[0])[0] == 403
+    finally:
+        m.delete("meshconfig", "default", ns="istio-system", sync=False)
         m.delete("authorizationpolicy", "web")
 
 

@@ -6,6 +6,7 @@ import struct
 import threading
 
 import pytest
+from fixtures.documents import mesh_config
 from fixtures.standalone import Edge
 from mesh import PATIENCE, free_port, wait_until
 from peers import end_listening
@@ -167,12 +168,14 @@ class PostProxy(socketserver.ThreadingTCPServer):
 def world(tmp_path):
     started = []
 
-    def start(policy, settings="", target=Target):
+    def start(policy, settings="", target=Target, balancers=("127.0.0.1",)):
         t, e = target(), Edge(tmp_path, f"access_log = {tmp_path}/access\n")
         e.access = tmp_path / "access"
         e.http, e.tcp = free_port(), free_port()
         e.write("services.d/edge.ini", f"[gateway edge]\nlabel.edge = here\n{settings}")
         e.write("all.yaml", DOCUMENTS.format(http=e.http, tcp=e.tcp, target=t.port, policy=policy))
+        if settings and balancers:
+            e.write("mesh.yaml", mesh_config({"defaultConfig": {"gatewayTopology": {"trustedProxies": balancers}}}))
         started.append((t, e.start()))
         return t, e
 
@@ -233,6 +236,13 @@ def test_ip_blocks_match_the_balancer_and_not_its_header(world, field, address, 
     _, e = world("{loadBalancer: {simple: RANDOM}}" + policy, "proxy_protocol = true\n")
     answer = exchange(e.http, b"PROXY TCP4 192.0.2.7 198.51.100.1 4711 80\r\n" + GET)[1]
     assert answer.startswith(b"HTTP/1.1 %d" % status)
+
+
+def test_without_a_list_of_balancers_no_header_is_believed(world):
+    t, e = world("{loadBalancer: {simple: RANDOM}}", "proxy_protocol = true\n", balancers=())
+    with pytest.raises(ConnectionResetError):
+        exchange(e.http, b"PROXY TCP4 192.0.2.7 198.51.100.1 4711 80\r\n" + GET)
+    assert t.connections == 0
 
 
 def test_a_connection_without_the_header_is_refused(world):

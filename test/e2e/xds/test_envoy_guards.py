@@ -70,6 +70,8 @@ def m():
 
 def publish(m, host, *flags):
     m.control.weft("credential", "create", "own", "--cert", "own.crt", "--key", "own.key")
+    if {"--allow", "--password"} & set(flags):
+        m.control.weft("secure", "agent")  # the visitor has called it in plaintext
     done = m.control.weft("publish", host, "--to", "agent", "--credential", "own", *flags)
     m.wait_synced()
     return done
@@ -155,14 +157,34 @@ def test_the_host_of_another_site_gets_421(m, clean):
     assert visits(m, "www.site.test", ipv6=True) == [200, 200]
 
 
-def test_a_service_knows_the_visitor_from_members_only(m, clean):
+@pytest.mark.parametrize("name", SERVICES)
+def test_a_service_knows_the_visitor_from_gateways_only(m, clean, name):
+    def by_member(address):
+        said = {"x-forwarded-for": address, "x-envoy-external-address": address}
+        return m["shop"].http(f"http://{name}:8080/", headers=said)
+
     visitor, forged = m["visitor"].ip4, ["x-forwarded-for: 192.0.2.1"]
     rule = {"from": [{"source": {"remoteIpBlocks": [visitor]}}]}
-    m.apply(document("AuthorizationPolicy", "one", {"action": "DENY", "rules": [rule]}))
-    for name in SERVICES:
-        assert m["shop"].http(f"http://{name}:8080/", headers={"x-forwarded-for": f"192.0.2.1,{visitor}"}).status == 403
-        assert m["shop"].http(f"http://{name}:8080/").status == 200
-        assert ask(m, name, fields=forged)[0] == 403
+    select = {"selector": {"matchLabels": {"app": name}}}
+    m.apply(plain_gateway(name) + document("AuthorizationPolicy", "one", {**select, "action": "DENY", "rules": [rule]}))
+    assert [ask(m, edge, 80, fields=forged)[0] for edge in GATEWAYS] == [403, 403]
+    assert ask(m, name, fields=forged)[0] == 403
+    assert "x-envoy-external-address" not in dict(by_member(visitor).json()["headers"])
+    limit = {"name": "each", "requests": 1, "interval": "1h", "key": {"sourceIp": True}}
+    m.apply(document("RateLimit", "one", {**select, "limits": [limit]}))
+    assert [by_member(address).status for address in ("192.0.2.1", "192.0.2.2")] == [200, 429]
+    assert [m.control.http(f"http://{m[edge].ip4}/").status for edge in GATEWAYS] == [200, 429]
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_hops_count_only_for_a_listed_proxy(m, clean, is_listed):
+    proxies = ["2001:db8::/32", *[f"{m['visitor'].ip4}/32" if is_listed else "198.51.100.0/24"] * 2]
+    topology = {"defaultConfig": {"gatewayTopology": {"trustedProxies": proxies, "numTrustedProxies": 1}}}
+    m.apply(plain_gateway() + document("MeshConfig", "default", topology))
+    client = "192.0.2.1" if is_listed else m["visitor"].ip4
+    for edge in GATEWAYS:
+        seen = dict(json.loads(ask(m, edge, 80, fields=["x-forwarded-for: 192.0.2.1"])[1])["headers"])
+        assert (seen["x-envoy-external-address"], seen["x-forwarded-for"].split(",")[0]) == (client, client), edge
 
 
 @pytest.mark.parametrize("field", ["namespaces", "principals", "trustDomains"])
@@ -181,7 +203,7 @@ def test_clients_of_trusted_proxies_are_refused_where_their_address_counts(m, cl
     m.apply(plain_gateway() + document("MeshConfig", "default", topology) + policy)
     assert [ask(m, edge, 80, fields=["x-forwarded-for: 192.0.2.1"])[0] for edge in GATEWAYS] == [403, 403]
     assert m.control.http(f"http://{m['envoy-edge'].ip4}/").status == 200
-    assert "Envoy does not get trustedProxies" in m.control.weft("status").stdout
+    assert "Envoy cannot find the clients of trustedProxies" in m.control.weft("status").stdout
 
 
 @pytest.mark.parametrize("is_listed", [True, False])
