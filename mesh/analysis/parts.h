@@ -241,8 +241,6 @@ void merged_routes_check(struct world *w, const struct check *c, const struct ob
 void sites_check(struct world *w, const struct check *c, const struct object *o);
 /* site_coverage.c: warn of each policy that a change of a site's Gateway lets requests avoid. */
 void site_coverage_check(struct world *w, const struct check *c, const struct object *o);
-/* Warn if a policy of a gateway reads an address that any client can choose. */
-void sites_check_addresses(struct world *w, const struct check *c, const struct object *policy);
 void gateways_check(struct world *w, const struct check *c, const struct object *o);
 void gateways_check_credentials(struct world *w, const struct check *c, const struct object *o);
 /* Warn of the other Gateways that have the ports and hosts of this one. */

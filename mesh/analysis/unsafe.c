@@ -1,6 +1,7 @@
 /* Stored documents that leave access wider than they say, and changes that make them so. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/analysis/sites.h"
 #include "mesh/document/decode.h"
 #include "mesh/document/encode.h"
 #include "mesh/kinds/protection.h"
@@ -47,6 +48,7 @@ static const struct {
     {KIND_DESTINATION_RULE, policy_effects_check, 0, WITH_NODES},
     {KIND_SERVICE_ENTRY, uncaptured_check_entry, OUTBOUND, ANY_DOCUMENT},
     {KIND_GATEWAY, gateways_check_rivals, 0, ANY_DOCUMENT},
+    {KIND_GATEWAY, sites_check_open, KIND_BIT(KIND_PEER_AUTHENTICATION), ANY_DOCUMENT},
 };
 
 static const struct object *with_nodes(const struct object *o, struct arena *a)

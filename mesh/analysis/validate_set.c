@@ -79,7 +79,7 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_SIDECAR] = {selectors_check},
     [KIND_PEER_AUTHENTICATION] = {selectors_check, policies_check},
     [KIND_REQUEST_AUTHENTICATION] = {selectors_check, policies_check_protocols},
-    [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check, sites_check_addresses},
+    [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check},
     [KIND_TELEMETRY] = {selectors_check, policies_check_providers},
     [KIND_PROXY_CONFIG] = {selectors_check},
     [KIND_WASM_PLUGIN] = {selectors_check, extensions_check},
@@ -290,9 +290,8 @@ static void check_dependents(struct world *w, struct findings *f)
     if (touches_mesh_mode(w))
         recheck(w, KIND_DESTINATION_RULE, NULL, destination_rules_check_strict, f);
     recheck(w, KIND_AUTHORIZATION_POLICY, &d.of_credentials, policies_check_users, f);
-    recheck(w, KIND_GATEWAY, touches(w, KIND_MESH_CONFIG) ? NULL : &d.sites, sites_check, f);
+    recheck(w, KIND_GATEWAY, &d.sites, sites_check, f);
     if (touches(w, KIND_MESH_CONFIG)) {
-        recheck(w, KIND_AUTHORIZATION_POLICY, NULL, sites_check_addresses, f);
         recheck(w, KIND_AUTHORIZATION_POLICY, NULL, policies_check_providers, f);
         recheck(w, KIND_TELEMETRY, NULL, policies_check_providers, f);
     }

@@ -27,6 +27,8 @@ struct known_workload {
     struct labels labels;
     struct service_port *ports; /* with number and target_port */
     size_t port_count;
+    struct str host;     /* its name; may be empty */
+    bool is_on_loopback; /* its program listens only there */
 };
 
 /* Knowledge beyond the documents. Without a scope, undeclared hosts cause no warning. Each function

@@ -444,6 +444,7 @@ static void fill_root(struct compiler *b)
     s->node = arena_str(&s->arena, b->self->host);
     s->address = b->self->address;
     s->default_identity = arena_str(&s->arena, b->identity);
+    s->gateway_identities = arena_str(&s->arena, b->c->gateway_identities);
     s->path_mode = path_mode_of(b->mesh, PATH_BASE);
     s->gateway_path_mode = path_mode_of(b->mesh, PATH_MERGE);
     s->keeps_received_paths = mesh_config_has_default_paths(b->mesh);

@@ -192,8 +192,8 @@ static const struct field gateway_rows[] = {
     {"relay", FIELD_BOOL, SCHEMA_AT(service_settings, relay),
      .meaning = "Hosts in the gateway's network reach other networks through it."},
     {"proxy_protocol", FIELD_BOOL, SCHEMA_AT(service_settings, proxy_protocol),
-     .meaning = "Requires a PROXY protocol header (version 1 or 2) on every connection. Other "
-                "connections are refused, so that clients cannot forge their address."},
+     .meaning = "Requires a PROXY protocol header (version 1 or 2) on every connection. It is "
+                "taken only from the trustedProxies of the MeshConfig; other peers are refused."},
     {"underscores_in_headers", FIELD_BOOL, SCHEMA_AT(service_settings, underscores_in_headers),
      .meaning = "Forwards headers with '_' in their names, which many applications confuse with "
                 "'-'. If it is not set, they are dropped only by a gateway with extensions."},

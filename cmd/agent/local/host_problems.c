@@ -39,6 +39,7 @@
 #include "mesh/snapshot/snapshot.h"
 #include "pki/creds.h"
 #include "pki/lifetime.h"
+#include "proxy/http/edge_headers.h"
 #include "proxy/proxy.h"
 #include "proxy/upstream/health/cluster_health.h"
 #include "proxy/wire/tls.h"
@@ -304,6 +305,17 @@ static void check_addresses(const struct agent_parts *a, struct problems *p)
     }
 }
 
+static void check_balancers(const struct agent_parts *a, struct problems *p)
+{
+    const struct snapshot *rules = a->state->snapshot;
+    bool lacks = false;
+
+    for (size_t i = 0; rules && i < rules->listener_count; i++)
+        lacks |= edge_lacks_balancers(rules->listeners[i]);
+    if (lacks)
+        problems_add(p, PROBLEM_BALANCER_UNLISTED, EDGE_LACKS_BALANCERS);
+}
+
 static void check_cluster(void *arg, const struct cluster_health *h)
 {
     struct str service = h->cluster->service_fqdn.n ? h->cluster->service_fqdn : h->cluster->name;
@@ -372,6 +384,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     check_reload(a, p);
     note_foreign_addresses(a, p);
     note_absent_binds(a, p);
+    check_balancers(a, p);
     note_misnamed(a, p);
     check_standalone(a, p);
     check_membership(a, p);

@@ -89,16 +89,7 @@ Change:
   opensAccess?: boolean. The rollback needs `openAccess`; `warnings` say why.
   results: DocumentResult[]
   warnings?: Finding[]
-  refused?:
-    (about): The plaintext callers that a PeerAuthentication refuses.
-    callers:
-      - address namespace service: string
-        host?: string. The caller's host, if it is a member.
-        at: string. The host of the service.
-        port open: integer
-        last: time
-    unknown: string[]. The hosts that have not reported their callers.
-    connections ports containers: integer
+  refused?: RefusedCallers
   hosts?: string[]. The hosts whose configuration changes.
   ports?: AffectedPorts
   calls?: AffectedCalls
@@ -511,6 +502,7 @@ GET /v1/sites:
     items: Site[]
     gateways: GatewayInstance[]
     providers dnsZones: string[]
+    backend?: Backend
     trustsProxies? writesServerHeader? keepsSettings? undoesFailures? watchesChanges? callsHttpsPorts?: boolean
 GET /v1/sites/{site}:
   200:
@@ -583,10 +575,30 @@ OutcomeProblem:
 
 OutcomeDetails:
   site?: Site
+  refused?: RefusedCallers
   confirmBy?: time
   hosts?: string[]. The hosts whose configuration changes, or with `wait` those that are away.
   ports?: AffectedPorts
   calls?: AffectedCalls
+
+RefusedCallers:
+  (about): The plaintext callers that a PeerAuthentication refuses.
+  callers:
+    - address namespace service: string
+      host?: string. The caller's host, if it is a member.
+      at: string. The host of the service.
+      port open: integer
+      last: time
+  unknown: string[]. The hosts that have not reported their callers.
+  connections ports containers: integer
+
+Backend:
+  (about): What a restricted site would have to close at the backend that the parameter names.
+  outside: boolean. No agent stands before it.
+  open:
+    - namespace service: string
+      selector: string{}
+      hosts: string[]
 
 Bypass:
   (about): A port at which the service of a restricted site accepts plaintext.

@@ -10,6 +10,7 @@ spec:
   tlsDefaults: {ecdhCurves: [P-256]}
   defaultConfig:
     proxyHeaders: {preserveHttp1HeaderCase: true, xForwardedHost: {enabled: true}}
+    gatewayTopology: {numTrustedProxies: 1, trustedProxies: [192.0.2.0/24]}
   extensionProviders:
   - name: by-http
     envoyExtAuthzHttp:

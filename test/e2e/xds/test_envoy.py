@@ -57,6 +57,7 @@ def chain_for(listener, name="", transport="raw_buffer", alpn=()):
     """Each step keeps the most specific chains, and there is no way back."""
     chains = listener["filter_chains"]
     names = [name] + ["*" + name[dot.start() :] for dot in re.finditer(r"\.", name)]
+    chains = [c for c in chains if "source_prefix_ranges" not in c.get("filter_chain_match", {})]
     for field, values in (
         ("server_names", names),
         ("transport_protocol", [transport]),
@@ -254,6 +255,8 @@ def test_a_credential_reaches_envoy_in_strict_pem_with_its_leaf_first(m, clean, 
     }
     gateway = {"apiVersion": "networking.istio.io/v1", "kind": "Gateway", "metadata": {"name": "door"}}
     m.apply(json.dumps({**gateway, "spec": {"selector": {"app": "door"}, "servers": [server]}}))
+    topology = {"gatewayTopology": {"trustedProxies": [m.control.ip4]}}
+    m.apply(document("MeshConfig", "default", {"defaultConfig": topology}))
     want = {"certificate_chain": {"inline_string": leaf + ca}, "private_key": {"inline_string": key}}
     with Envoy(m["door"], "files") as e:
         e.wait()
