@@ -90,7 +90,7 @@ struct world {
 void world_init(struct world *w, const struct validate_index *x,
                 const struct validate_scope *scope);
 void world_done(struct world *w);
-/* Pay for the comparisons of a search whose only result is a warning, and return whether it may be
+/* Pay for the comparisons of a search whose only result is a finding, and return whether it may be
  * made. Every such search that compares two lists asks first. */
 bool world_may_search(struct world *w, size_t comparisons);
 struct multimap_list world_of_kind(const struct world *w, enum kind_id kind);

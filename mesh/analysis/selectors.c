@@ -173,7 +173,8 @@ static const struct object *oldest_in(struct world *w, const struct check *c,
                                       struct multimap_list list, const struct labels *labels,
                                       const struct object *oldest)
 {
-    for (const struct object *o; (o = pop_last(&list));) {
+    /* A comparison of ages makes names. */
+    for (const struct object *o; (o = pop_last(&list)) && (!oldest || world_may_search(w, 32));) {
         if (!world_is_same(c, o) && !has_targets(o) && labels_match(labels, labels_of(o)) &&
             (!oldest || world_is_older(w, o, oldest)))
             oldest = o;
@@ -234,7 +235,8 @@ static bool is_stricter(struct world *w, const struct object *o, const struct ob
     const bool inherits_strict = selectors_inherits_strict(w, o);
     const size_t count = own->port_level_count + rival->port_level_count;
 
-    if (validate_index_floor(w->index, w->root_namespace, o->meta.ns))
+    if (!world_may_search(w, count * count) ||
+        validate_index_floor(w->index, w->root_namespace, o->meta.ns))
         return false;
     for (size_t i = 0; i <= count; i++) {
         const uint32_t port = i == count ? 0

@@ -67,9 +67,9 @@ static struct named find_named(struct world *w, struct str fqdn, struct str ns)
     return n;
 }
 
-static bool has_sidecar_with(struct multimap_list list, enum outbound_mode mode)
+static bool has_sidecar_with(struct world *w, struct multimap_list list, enum outbound_mode mode)
 {
-    for (const struct object *o; (o = pop_last(&list));) {
+    for (const struct object *o; world_may_search(w, 1) && (o = pop_last(&list));) {
         const struct sidecar *s = o->spec;
 
         if (s->outbound_policy && s->outbound_policy->mode == mode)
@@ -86,7 +86,7 @@ static bool is_open(struct world *w, struct str fqdn, const struct named *n)
         str_ends(fqdn, arena_printf(&w->scratch, ".svc.%.*s", STR_ARG(w->index->domain))))
         return false;
     return n->wider.n > 0 || !world_is_registry_only(w) ||
-           has_sidecar_with(world_of_kind(w, KIND_SIDECAR), OUTBOUND_ALLOW_ANY);
+           has_sidecar_with(w, world_of_kind(w, KIND_SIDECAR), OUTBOUND_ALLOW_ANY);
 }
 
 static bool encrypts(const struct destination_rule *r)
@@ -136,7 +136,7 @@ static void check_rule(struct world *w, const struct check *c, const struct dest
         hint = arena_printf(c->f->arena,
                             "add a ServiceEntry with this host, or write the rule for %.*s",
                             STR_ARG(n.wider));
-    else if (hint.n == 0 && !str_contains(fqdn, ".svc."))
+    else if (hint.n == 0 && (encrypts(r) || str_has(fqdn, '*')) && !str_contains(fqdn, ".svc."))
         hint = STR("add a ServiceEntry with this host");
     UNSAFE_IF(encrypts(r) && is_open(w, fqdn, &n), c, FIND_UNKNOWN_HOST, at,
               "no service is known as %.*s: the rule has no effect until there is one",
@@ -152,9 +152,9 @@ void uncaptured_check_entry(struct world *w, const struct check *c, const struct
     bool is_closed = port && world_is_registry_only(w);
 
     for (size_t i = 0; port && i < COUNT(namespaces) && !is_closed; i++)
-        is_closed =
-            has_sidecar_with(index_in_namespace(w->index, KIND_SIDECAR, namespaces[i], &w->scratch),
-                             OUTBOUND_REGISTRY_ONLY);
+        is_closed = has_sidecar_with(
+            w, index_in_namespace(w->index, KIND_SIDECAR, namespaces[i], &w->scratch),
+            OUTBOUND_REGISTRY_ONLY);
     if (is_closed)
         UNSAFE(c, FIND_ANY_ADDRESS, port->node,
                "port %u is open to every address, although REGISTRY_ONLY is in force", port->number)

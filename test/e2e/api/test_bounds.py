@@ -100,6 +100,7 @@ class Capped(Mesh):
         self_signed(self.control, "site", "site.test")
         must(self.control.weft(*"credential create site --cert site.pem --key site.key --ca site.pem".split()))
         around = ("Gateway.servers", "VirtualService.http", "ServiceEntry.endpoints", "KubernetesGateway.listeners")
+        around += ("RequestAuthentication.jwtRules",)
         self.apply(as_text(SCHEMAS.documents({SCHEMAS.named(name): 1 for name in around})))
         self.editor = must(
             self.control.weft("operator", "create", "team", "--role", "edit", "--namespace", "default")

@@ -198,7 +198,7 @@ ALLOWED = [
     doc("DestinationRule", {"host": "web", "trafficPolicy": {"tls": {"mode": "ISTIO_MUTUAL"}}}),
     doc(
         "DestinationRule",
-        {"host": "a.b", "trafficPolicy": {"tls": {"mode": "MUTUAL", "credentialName": "a"}}, **PRIVATE},
+        {"host": "later", "trafficPolicy": {"tls": {"mode": "MUTUAL", "credentialName": "a"}}, **PRIVATE},
     ),
     entry(["db.shop.svc.cluster.local"]),
     entry(["api.example.com"], resolution="DNS", endpoints=None, **PRIVATE),

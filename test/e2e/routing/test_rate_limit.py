@@ -93,7 +93,7 @@ def test_what_cannot_be_meant_is_told(m, clean):
     done = m.apply_raw(rate_limit(["{name: all, requests: 1, interval: 24h, burst: 1000}"]))
     assert done.returncode == 4 and "more than 366 days" in done.stdout + done.stderr
     done = m.apply_raw(rate_limit(["{name: all, requests: 1, route: nowhere}"]))
-    assert done.returncode == 0 and "is bound to a gateway" in done.stdout + done.stderr
+    assert done.returncode == 4 and "only gateways have routes" in done.stdout + done.stderr
 
 
 # ---- at a gateway ----

@@ -300,7 +300,7 @@ TEST(a_name_that_nobody_has_is_told_with_what_may_have_been_meant)
         {"nowhere",         "a short name is a service of the namespace shop; one of another is named "
                             "nowhere.NAMESPACE.svc.cluster.local"},
         {"a.shop",          "only a short name is completed: write a.shop.svc.cluster.local"         },
-        {"api.example.com", "add a ServiceEntry with this host"                                     },
+        {"api.example.com", ""                                                                      },
     };
     struct arena a;
     struct docs d;
