@@ -72,7 +72,7 @@ static bool loses_refusal(struct world *w, const struct virtual_service *vs, siz
            hides_rule(w, other->spec, &vs->http[i], true);
 }
 
-/* Report the first refusal that `other` hides, or else the first rule. Return whether there is one. */
+/* Report the first refusal that `other` hides, or else the first rule. False: there is none. */
 static bool check_pair(struct world *w, const struct check *c, const struct object *o,
                        const struct object *other, struct str host)
 {

@@ -361,7 +361,7 @@ static size_t count_unsafe(struct world *w, const struct object *o)
     return f.unsafe;
 }
 
-/* Refuse a change that makes another document unsafe. One that was so before does not hold it up. */
+/* Refuse a change that makes another document unsafe. One that was unsafe does not count. */
 static void check_exposed(struct world *w, const struct trial *t, struct findings *f)
 {
     struct world earlier;

@@ -13,7 +13,7 @@ bool protection_is_in(const struct object *o);
 /* Is the node a value that selects calls to be refused or limited? */
 bool protection_depends_on(const struct object *o, const struct node *value);
 
-/* An error that is injected into some requests, or as a server's error, is a test and no refusal. */
+/* An abort of some requests, or with a server's error, is a test and no refusal. */
 bool protection_abort_refuses(const struct fault_abort *a); /* NULL: no */
 bool protection_rule_refuses(const struct http_rule *r);
 bool protection_originates_tls(const struct client_tls *t);      /* NULL: no */
