@@ -169,11 +169,16 @@ static bool has_host(const struct gateway_server *s, struct str host)
     return false;
 }
 
+struct rival {
+    const struct object *gateway; /* NULL: there is none */
+    const struct gateway_server *server;
+};
+
 /* Return another Gateway with a server of that family, and host if one is given, at the same
  * address of the same gateway. */
-static const struct object *find_rival(struct world *w, const struct check *c,
-                                       const struct subject *s, const struct gateway_server *own,
-                                       enum server_family family, struct str host)
+static struct rival find_rival(struct world *w, const struct check *c, const struct subject *s,
+                               const struct gateway_server *own, enum server_family family,
+                               struct str host)
 {
     struct multimap_list list =
         index_servers(w->index, own->port.number, family, host, &w->scratch);
@@ -182,7 +187,7 @@ static const struct object *find_rival(struct world *w, const struct check *c,
         const struct gateway *g = o->spec;
 
         if (!world_may_search(w, 1 + s->count))
-            return NULL;
+            return (struct rival){0};
         if (world_is_same(c, o) || !shares_gateway(s, o))
             continue;
         for (size_t i = 0; i < g->servers_count; i++) {
@@ -190,38 +195,51 @@ static const struct object *find_rival(struct world *w, const struct check *c,
 
             if (!world_may_search(w,
                                   other->port.number == own->port.number ? other->hosts_count : 1))
-                return NULL;
+                return (struct rival){0};
             if (other->port.number == own->port.number && str_eq(other->bind, own->bind) &&
                 index_family_of(other) == family && (host.n == 0 || has_host(other, host)))
-                return o;
+                return (struct rival){o, other};
         }
     }
-    return NULL;
+    return (struct rival){0};
+}
+
+static bool demands_certificates(const struct gateway_server *s)
+{
+    return s->tls && (s->tls->mode == SERVER_TLS_MUTUAL || s->tls->mode == SERVER_TLS_ISTIO_MUTUAL);
+}
+
+static bool loses_client_check(struct world *w, const struct check *c,
+                               const struct gateway_server *own, const struct rival *rival)
+{
+    return demands_certificates(own) && !demands_certificates(rival->server) &&
+           world_is_older(w, rival->gateway, &(struct object){.meta = *c->m});
 }
 
 static void check_rivals(struct world *w, const struct check *c, const struct subject *s,
                          const struct gateway_server *server)
 {
     enum server_family own = index_family_of(server);
-    const struct object *rival = NULL;
+    struct rival rival = {0};
 
-    for (enum server_family f = 0; f < SERVER_FAMILIES && !rival; f++)
-        rival = f == own ? NULL : find_rival(w, c, s, server, f, STR(""));
-    if (rival)
+    for (enum server_family f = 0; f < SERVER_FAMILIES && !rival.gateway; f++)
+        rival = f == own ? rival : find_rival(w, c, s, server, f, STR(""));
+    if (rival.gateway)
         WARN_AS(c, FIND_GATEWAY_CONFLICT, server->port.node,
                 "%.*s uses port %u with another protocol: only the older of the two counts",
-                STR_ARG(object_label(&w->scratch, &rival->meta)), server->port.number);
-    for (size_t i = 0; i < server->hosts_count && !rival; i++) {
+                STR_ARG(object_label(&w->scratch, &rival.gateway->meta)), server->port.number);
+    for (size_t i = 0; i < server->hosts_count && !rival.gateway; i++) {
         struct str host = index_server_host(server->hosts[i]);
 
         rival = find_rival(w, c, s, server, own, host);
-        if (rival)
-            WARN_AS(c, FIND_GATEWAY_CONFLICT, check_element(server->node, "hosts", i),
-                    "%.*s has the host %.*s on port %u too: %s",
-                    STR_ARG(object_label(&w->scratch, &rival->meta)), STR_ARG(host),
-                    server->port.number,
-                    own == SERVER_TLS ? "only the older of the two counts"
-                                      : "the rules of both are merged, the oldest first");
+        if (rival.gateway)
+            UNSAFE_IF(loses_client_check(w, c, server, &rival), c, FIND_GATEWAY_CONFLICT,
+                      check_element(server->node, "hosts", i),
+                      "%.*s has the host %.*s on port %u too: %s",
+                      STR_ARG(object_label(&w->scratch, &rival.gateway->meta)), STR_ARG(host),
+                      server->port.number,
+                      own == SERVER_TLS ? "only the older of the two counts"
+                                        : "the rules of both are merged, the oldest first");
     }
 }
 

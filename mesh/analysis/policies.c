@@ -1,11 +1,13 @@
 /* What policies name besides their workloads: callers, ports, tokens and providers. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/catalog/catalog.h"
 #include "mesh/expr/attribute.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/sidecar.h"
 #include "mesh/kinds/telemetry.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/app_protocol.h"
@@ -119,20 +121,15 @@ static void check_domain(struct world *w, const struct check *c, const struct no
 static void check_principal(struct world *w, const struct check *c, const struct node *at,
                             struct str principal)
 {
-    struct str rest = principal, domain, ns_word, ns, sa_word;
+    struct str rest = principal, domain, word, ns;
 
     if (!str_cut(&rest, '/', &domain))
         return;
     check_domain(w, c, at, domain);
-    if (str_has(principal, '*') || !is_own_domain(w, domain))
+    if (str_has(principal, '*') || !is_own_domain(w, domain) || !str_cut(&rest, '/', &word) ||
+        !str_cut(&rest, '/', &ns) || !str_cut(&rest, '/', &word))
         return;
-    if (!str_cut(&rest, '/', &ns_word) || !str_cut(&rest, '/', &ns) ||
-        !str_cut(&rest, '/', &sa_word) || !str_eq(ns_word, STR("ns")) ||
-        !str_eq(sa_word, STR("sa")))
-        WARN_AS(c, FIND_UNKNOWN_CALLER, at, "no workload has the identity \"%.*s\"",
-                STR_ARG(principal))
-            ->hint = STR("an identity is TRUST-DOMAIN/ns/NAMESPACE/sa/ACCOUNT");
-    else if (w->scope->trust_domain && trusts_other(w, domain))
+    if (w->scope->trust_domain && trusts_other(w, domain))
         check_twin(w, c, at, ns, rest);
     else
         check_account_of(w, c, at, model_service_key(&w->scratch, ns, rest), true);
@@ -146,24 +143,52 @@ struct port_use {
     uint16_t leads_to; /* where they listen, if callers address the number; else 0 */
 };
 
-static struct port_use port_use_of(struct world *w, const struct object *o, uint64_t port)
+static void add_port_use(struct world *w, struct workload_query q, uint64_t port,
+                         struct port_use *use)
 {
-    struct selection s = workloads_select(w, selectors_query(w, o));
+    struct selection s = workloads_select(w, q);
     const struct known_workload *x;
-    struct port_use use = {0};
 
-    while (!use.is_listened_on && (x = selection_next(&s))) {
-        use.has_workload = true;
-        use.is_listened_on = x->role == ROLE_OF_GATEWAY; /* its ports are those of Gateways */
+    while (!use->is_listened_on && (x = selection_next(&s))) {
+        use->has_workload = true;
+        use->is_listened_on = x->role == ROLE_OF_GATEWAY; /* its ports are those of Gateways */
         for (size_t i = 0; i < x->port_count; i++) {
             uint16_t listens_on = container_port_named(&x->labels, x->ports[i].target_port);
 
-            use.is_listened_on = use.is_listened_on || listens_on == port;
+            use->is_listened_on = use->is_listened_on || listens_on == port;
             if (x->ports[i].number == port)
-                use.leads_to = listens_on;
+                use->leads_to = listens_on;
         }
     }
+}
+
+/* A policy for a whole namespace may name any ports. */
+static struct port_use port_use_of(struct world *w, const struct object *o, uint64_t port)
+{
+    const struct policy_target *target = catalog_policy_target(o);
+    const struct target_ref *t;
+    struct port_use use = {0};
+
+    if (index_selector_of(o)->labels.count > 0)
+        add_port_use(w, selectors_query(w, o), port, &use);
+    for (size_t i = 0; target && (t = policy_target_at(target, i)); i++) {
+        const struct workload_query named = {
+            .roles = ROLE_OF_SERVICE, .ns = o->meta.ns, .name = t->name};
+
+        use.is_listened_on |= !str_eq(t->kind, STR("Service"));
+        add_port_use(w, named, port, &use);
+    }
     return use;
+}
+
+static bool has_sidecar_ingress(struct world *w, struct str ns)
+{
+    struct multimap_list list = index_in_namespace(w->index, KIND_SIDECAR, ns, &w->scratch);
+    const struct object *o = pop_last(&list);
+
+    while (o && ((const struct sidecar *)o->spec)->ingress_count == 0 && world_may_search(w, 1))
+        o = pop_last(&list);
+    return o != NULL;
 }
 
 static bool may_add_ports(struct world *w, struct str ns)
@@ -172,20 +197,22 @@ static bool may_add_ports(struct world *w, struct str ns)
            index_in_namespace(w->index, KIND_SERVICE_ENTRY, ns, &w->scratch).count;
 }
 
-static void check_port(struct world *w, const struct check *c, const struct object *o,
-                       const struct node *at, uint64_t port)
+static struct str port_key(const uint16_t *port)
 {
-    const struct label_selector *selector = index_selector_of(o);
-    struct port_use use;
+    return (struct str){(const char *)port, sizeof(*port)};
+}
 
-    /* A policy for many services may name any ports, and a Sidecar may open any. */
-    if (selector->labels.count == 0 ||
-        index_in_namespace(w->index, KIND_SIDECAR, c->m->ns, &w->scratch).count)
-        return;
-    use = port_use_of(w, o, port);
+/* `refused` has the ports that the document closes, or is NULL if it does not close this one. The
+ * port of a service is a mistake; another one may be added later. */
+static void check_port(struct world *w, const struct check *c, const struct object *o,
+                       const struct node *at, uint64_t port, const struct map *refused)
+{
+    const struct port_use use = port_use_of(w, o, port);
+
     if (!use.has_workload || use.is_listened_on || (!use.leads_to && may_add_ports(w, c->m->ns)))
         return;
-    WARN_AS(c, FIND_WORKLOAD_PORT, at, "no selected workload listens on port %u", (unsigned)port)
+    UNSAFE_IF(refused && use.leads_to && !map_get(refused, port_key(&use.leads_to)), c,
+              FIND_WORKLOAD_PORT, at, "no selected workload listens on port %u", (unsigned)port)
         ->hint = use.leads_to ? arena_printf(c->f->arena,
                                              "that is the port of the service; write %u, on which "
                                              "the application listens",
@@ -315,20 +342,42 @@ struct visit {
     struct world *world;
     const struct check *check;
     const struct object *policy;
-    const struct node *token; /* the first value that needs one */
+    bool refuses;      /* the values that are being visited */
+    bool has_any_port; /* a Sidecar may open any */
+    struct map refused_ports;
+    const struct node *token[2]; /* the first value that needs one, by `refuses` */
+    bool has_token[2];
 };
+
+static void note_port(void *arg, enum attribute a, struct str value, const struct node *at)
+{
+    struct visit *v = arg;
+    const uint16_t port =
+        a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT ? (uint16_t)str_uint_or_zero(value, UINT16_MAX) : 0;
+
+    (void)at;
+    if (port)
+        map_put(&v->refused_ports, port_key(&port), v);
+}
 
 static void check_value(void *arg, enum attribute a, struct str value, const struct node *at)
 {
     struct visit *v = arg;
     uint64_t port;
 
-    if (attribute_scope(a) == SCOPE_TOKEN && !v->token)
-        v->token = at;
-    /* A value that can never match has a warning already. */
+    if (attribute_scope(a) == SCOPE_TOKEN && !v->has_token[v->refuses]) {
+        v->has_token[v->refuses] = true;
+        v->token[v->refuses] = at;
+    }
+    /* A value that can never match has a finding already. */
     if (!workloads_are_known(v->world) || authorization_value_flaw(a, value))
         return;
-    if (a == ATTRIBUTE_PEER_NAMESPACE)
+    if (a == ATTRIBUTE_PEER_PRINCIPAL && v->world->scope->trust_domain &&
+        authorization_is_misshapen(value, str_from(v->world->scope->trust_domain)))
+        UNSAFE_IF(v->refuses, v->check, FIND_NEVER_MATCHES, at,
+                  "\"%.*s\" never matches (a principal is TRUST-DOMAIN/ns/NAMESPACE/sa/ACCOUNT)",
+                  STR_ARG(value));
+    else if (a == ATTRIBUTE_PEER_NAMESPACE)
         check_namespace(v->world, v->check, at, value);
     else if (a == ATTRIBUTE_PEER_ACCOUNT)
         check_account(v->world, v->check, at, value);
@@ -336,8 +385,9 @@ static void check_value(void *arg, enum attribute a, struct str value, const str
         check_principal(v->world, v->check, at, value);
     else if (a == ATTRIBUTE_PEER_TRUST_DOMAIN)
         check_domain(v->world, v->check, at, value);
-    else if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT && str_uint(value, 1, UINT16_MAX, &port))
-        check_port(v->world, v->check, v->policy, at, port);
+    else if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT && !v->has_any_port &&
+             str_uint(value, 1, UINT16_MAX, &port))
+        check_port(v->world, v->check, v->policy, at, port, v->refuses ? &v->refused_ports : NULL);
 }
 
 const struct object *validate_index_floor(const struct validate_index *x, struct str root_namespace,
@@ -371,21 +421,59 @@ static void check_floor(struct world *w, const struct check *c, const struct obj
             ->hint = STR("list the namespace in its annotation " FLOOR_EXCEPT_ANNOTATION);
 }
 
-void policies_check(struct world *w, const struct check *c, const struct object *o)
+static void check_port_modes(struct world *w, const struct check *c, const struct object *o)
 {
     const struct peer_authentication *p = o->spec;
-    struct visit v = {w, c, o, NULL};
+    struct map named = {0};
+    bool is_strict;
+
+    if (p->port_level_count == 0 || has_sidecar_ingress(w, c->m->ns))
+        return;
+    is_strict = p->mtls.mode == PEER_MTLS_STRICT ||
+                (p->mtls.mode == PEER_MTLS_UNSET && selectors_inherits_strict(w, o));
+    for (size_t i = 0; i < p->port_level_count; i++)
+        map_put(&named, port_key(&(uint16_t){(uint16_t)p->port_level[i].port}), w);
+    for (size_t i = 0; i < p->port_level_count; i++) {
+        const struct port_mtls *m = &p->port_level[i];
+
+        check_port(w, c, o, m->value.node, m->port,
+                   !is_strict && m->value.mode == PEER_MTLS_STRICT ? &named : NULL);
+    }
+    map_done(&named);
+}
+
+/* An ALLOW policy that also demands a token admits nobody without one. The server may have a
+ * RequestAuthentication that a part of the documents lacks. */
+static void check_tokens(const struct visit *v)
+{
+    const struct authorization_policy *p = v->policy->spec;
+    const bool refuses = v->has_token[true] && !(p->action == AUTHZ_ALLOW && v->has_token[false]);
+
+    if (v->world->scope && (v->has_token[true] || v->has_token[false]) &&
+        lacks_authentication(v->world, v->policy))
+        UNSAFE_IF(
+            refuses && !world_is_partial(v->world), v->check, FIND_NO_AUTHENTICATION,
+            v->token[refuses],
+            "no RequestAuthentication applies to these workloads, so no request has a verified "
+            "token")
+            ->hint = STR("apply one first, or together with this");
+}
+
+void policies_check(struct world *w, const struct check *c, const struct object *o)
+{
+    struct visit v = {.world = w, .check = c, .policy = o, .refuses = true};
 
     if (o->meta.kind->id == KIND_PEER_AUTHENTICATION) {
         check_floor(w, c, o);
-        for (size_t i = 0; i < p->port_level_count; i++)
-            check_port(w, c, o, p->port_level[i].value.node, p->port_level[i].port);
+        check_port_modes(w, c, o);
         return;
     }
-    authorization_each_value(o->spec, check_value, &v);
-    if (w->scope && v.token && lacks_authentication(w, o))
-        WARN_AS(c, FIND_NO_AUTHENTICATION, v.token,
-                "no RequestAuthentication applies to these workloads, so no request has a verified "
-                "token");
+    v.has_any_port = has_sidecar_ingress(w, c->m->ns);
+    authorization_each_value_that(c->m, o->spec, true, note_port, &v);
+    authorization_each_value_that(c->m, o->spec, true, check_value, &v);
+    v.refuses = false;
+    authorization_each_value_that(c->m, o->spec, false, check_value, &v);
+    map_done(&v.refused_ports);
+    check_tokens(&v);
     policies_check_providers(w, c, o);
 }

@@ -53,6 +53,7 @@ void change_read(struct change *x, struct str text, struct str file, enum syntax
                                       .budget = &x->budget,
                                       .is_for_deletion = x->deleting && !x->is_partial,
                                       .skip_kinds = x->skip_kinds,
+                                      .skipped = &x->skipped,
                                       .ns = x->ns};
     struct sent_text *sent = ARENA_NEW(x->arena, struct sent_text);
     size_t before = x->objects.count;
@@ -206,6 +207,7 @@ static void check_set(struct server_state *s, struct change *x)
     struct validate_scope scope = registered_scope(s);
 
     scope.own_namespaces = x->namespaces;
+    scope.skipped = x->skipped;
     validate_change(publish_index(s->publish), &x->objects, x->deletion_count, &scope,
                     &x->findings);
     gateway_hosts_check(x);

@@ -33,6 +33,7 @@ struct change_target {
 struct change {
     struct arena *arena;
     struct sent_text *texts;
+    struct skipped_document *skipped;
     struct object_list objects; /* those to be written, and then those to be deleted */
     size_t deletion_count;
     struct findings findings;
