@@ -5,6 +5,7 @@ agent learns from failures, such as ejections and spent retry budgets, outlives 
 server are therefore restarted after a scenario in which a call has failed, and before one that provokes failures.
 """
 
+import json
 import queue
 import threading
 import time
@@ -20,6 +21,8 @@ AGE_SECONDS = 1.1  # the ages of documents count in whole seconds
 PROXY_KINDS = {"AuthorizationPolicy", "DestinationRule", "RequestAuthentication", "VirtualService"}
 CREDENTIAL_KEYS = ("certificate", "privateKey", "caCertificates", "crl")
 FAILURES = {"closed", "reset", "silent", "200 cut", *range(500, 600)}
+IDLE_PRINCIPALS = ("cluster.local/ns/*/sa/shop", "spiffe://cluster.local/ns/default/sa/shop", "*/ns/bank/*")
+IDLE_SOURCES = [{"namespaces": ["Bank"]}, *({"principals": [principal]} for principal in IDLE_PRINCIPALS)]
 
 
 def calling_agents(scenario: Scenario) -> set[str]:
@@ -44,6 +47,15 @@ def with_trusted_proxies(short: Json) -> Json:
     peers = ["0.0.0.0/0", "::/0"] if "numTrustedProxies" in topology else ["10.77.0.0/24", "fd77::/64"]
     config = {**short["spec"]["defaultConfig"], "gatewayTopology": {**topology, "trustedProxies": peers}}
     return {**short, "spec": {**short["spec"], "defaultConfig": config}}
+
+
+def without_idle_values(short: Json) -> Json:
+    """weft refuses a DENY policy with a value that never matches. Without it, the other rules can be compared."""
+    if short["spec"].get("action") != "DENY":
+        return short
+    rules = json.loads(json.dumps(short["spec"].get("rules", [])).replace('"/m/*/n"', '"/m/{*}/n"'))
+    kept = [rule for rule in rules if not any(entry["source"] in IDLE_SOURCES for entry in rule.get("from", []))]
+    return {**short, "spec": {**short["spec"], "rules": kept}} if kept else short
 
 
 class Weft(Rig):
@@ -86,7 +98,7 @@ class Weft(Rig):
 
     def replace_documents(self, documents: list[Json]) -> str | None:
         """Returns why weft refuses them, if it does."""
-        text = self.text_of(document(with_trusted_proxies(d)) for d in SERVICES + documents)
+        text = self.text_of(document(without_idle_values(with_trusted_proxies(d))) for d in SERVICES + documents)
         status, answer = self.api("POST", "/v1/apply?owner=replay&prune=true", text.encode())
         return None if status == 200 else str(answer)
 
