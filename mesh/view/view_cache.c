@@ -2,9 +2,11 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
+#include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/selectors.h"
 #include "mesh/kinds/destination_rule.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
@@ -54,6 +56,31 @@ static bool rule_has_credential(const struct destination_rule *r)
     return has;
 }
 
+const struct labels *view_giving_selector(const struct object *o)
+{
+    const struct destination_rule *rule = o->spec;
+    const struct gateway *gateway = o->spec;
+    const enum kind_id kind = o->meta.kind->id;
+
+    if (kind == KIND_GATEWAY)
+        return entitlement_gateway_selector(&gateway->selector);
+    if (kind == KIND_DESTINATION_RULE && rule_has_credential(rule))
+        return rule->workload_selector ? &rule->workload_selector->labels
+                                       : entitlement_gateway_selector(NULL);
+    return kind == KIND_PEER_AUTHENTICATION ? NULL : view_selector_of(o);
+}
+
+static void index_giving_labels(struct view_cache *x, struct object *o, bool is_added)
+{
+    const struct labels *selector = view_giving_selector(o);
+
+    for (size_t i = 0; selector && i < selector->count; i++) {
+        const struct label *l = &selector->items[i];
+
+        set_listed(x, list_key(LIST_GIVING_LABEL, STR_NONE, l->key, l->value), o, is_added);
+    }
+}
+
 static void index_sidecar(struct view_cache *x, struct object *o, bool is_added)
 {
     size_t i = 0;
@@ -90,6 +117,7 @@ void view_cache_index(struct view_cache *x, struct object *o, bool is_added)
     size_t targets = 0;
 
     index_site(x, o, is_added);
+    index_giving_labels(x, o, is_added);
     if (o->meta.kind->id == KIND_SIDECAR)
         index_sidecar(x, o, is_added);
     if (o->meta.kind->id == KIND_GATEWAY)

@@ -58,7 +58,8 @@ enum document_list {
     LIST_NAMESPACE, /* policies without a target, and ServiceEntries, that select all workloads */
     /* policies, Services and ServiceEntries by the first KEY, VALUE of their selector */
     LIST_LABEL,
-    LIST_TARGET, /* policies by the NAME of each of their targets */
+    LIST_GIVING_LABEL, /* by each KEY, VALUE of view_giving_selector() */
+    LIST_TARGET,       /* policies by the NAME of each of their targets */
     /* access policies with a target or a listed selector (selectors.h), by its `app` */
     LIST_SELECTORS,
     LIST_SITE_ROUTES, /* VirtualServices of sites, by the first label of each destination */
@@ -67,6 +68,9 @@ struct multimap_list view_cache_documents(const struct view_cache *x, enum docum
                                           struct str ns, struct str a, struct str b);
 /* Return the labels by which a document selects workloads, or NULL. */
 const struct labels *view_selector_of(const struct object *o);
+/* The same for a document that may give ports, calls or secrets. Without a selector, that of a
+ * Gateway or DestinationRule is the role of a gateway. */
+const struct labels *view_giving_selector(const struct object *o);
 void view_cache_index(struct view_cache *x, struct object *o, bool is_added);
 
 /* These are in view_follow.c. They record in `t` what has changed for agents, and keep the rest.

@@ -141,3 +141,50 @@ struct withheld withheld_from(const struct catalog *all, const struct view_cache
     }
     return x.found;
 }
+
+/* ---- one label ---- */
+
+static bool is_for_gateways(const struct object *o)
+{
+    const struct destination_rule *r = o->spec;
+
+    return o->meta.kind->id == KIND_GATEWAY ||
+           (o->meta.kind->id == KIND_DESTINATION_RULE && !r->workload_selector);
+}
+
+static bool is_mesh_wide(const struct catalog *all, const struct object *o)
+{
+    if (o->meta.kind->id == KIND_GATEWAY)
+        return gateway_reaches(o, STR_NONE);
+    return is_for_gateways(o) ||
+           (catalog_policy_target(o) && str_eq(o->meta.ns, all->root_namespace));
+}
+
+struct label_use withheld_label_use(const struct catalog *all, const struct view_cache *cache,
+                                    const struct local_service *s, const struct label *l,
+                                    struct arena *a)
+{
+    const struct multimap_list list =
+        view_cache_documents(cache, LIST_GIVING_LABEL, STR_NONE, l->key, l->value);
+    const struct withheld_search x = {.all = all, .arena = a};
+    struct label one = *l;
+    const struct local_service lacking = {.ns = s->ns, .ungranted = {&one, 1}};
+    struct label_use use = {0};
+
+    for (size_t i = 0; i < list.count; i++) {
+        const struct object *o = list.items[i];
+        const struct labels *selector = view_giving_selector(o);
+
+        if (!selector || !labels_match(selector, &lacking.ungranted) ||
+            !entitlement_lacks(&lacking, o->meta.ns, selector, l->key) ||
+            (is_for_gateways(o) && !s->is_gateway) ||
+            (!is_mesh_wide(all, o) && !str_eq(o->meta.ns, s->ns)) ||
+            (catalog_policy_target(o) && !gives_secrets(&x, o)))
+            continue;
+        if (!use.document)
+            use.document = o;
+        use.is_for_services |= !is_for_gateways(o);
+        use.is_mesh_wide |= is_mesh_wide(all, o);
+    }
+    return use;
+}

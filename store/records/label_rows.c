@@ -129,7 +129,8 @@ static int list_rows(struct store *s, struct str prefix, struct arena *a, struct
 int label_row_list(struct store *s, struct str ns, struct arena *a, struct label_row **rows,
                    size_t *count, struct err *err)
 {
-    return list_rows(s, key_of(a, ns, STR("")), a, rows, count, err);
+    return list_rows(s, ns.n ? key_of(a, ns, STR("")) : STR(LABEL_ROWS_PREFIX), a, rows, count,
+                     err);
 }
 
 static struct str encode(const struct label_row *row, int64_t changed_ms, struct arena *a)

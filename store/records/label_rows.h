@@ -60,6 +60,7 @@ bool label_row_revoke(struct label_row *row, struct str label, struct arena *a);
 /* A service without a row has empty lists, also after a failure. */
 int label_row_get(struct store *s, struct str ns, struct str service, struct arena *a,
                   struct label_row *out, struct err *err);
+/* Without `ns`, those of all namespaces. */
 int label_row_list(struct store *s, struct str ns, struct arena *a, struct label_row **rows,
                    size_t *count, struct err *err);
 /* Fail with ERR_LIMIT beyond these limits. */

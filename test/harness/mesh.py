@@ -58,7 +58,7 @@ PR_SET_PDEATHSIG = 1
 CLONE_NEWNET = 0x40000000
 PATIENCE = 30  # seconds for what has to happen: a busy machine stands still for some of them, and who waits in vain fails anyway
 POLL_SECONDS = (0.02, 0.1)
-RESERVED = re.compile(r": (?:that was granted to|.* mentions that name).*: weft host grant \S+ (.+)")  # a refusal of weft join
+RESERVED = re.compile(r": (?:that was granted to|.* so it needs a grant).*: weft host grant \S+ (.+)")  # a refusal of weft join
 STATUS_SECONDS = 10  # after a failure, when a daemon may be stopped
 # What is saved of each host after a failure.
 NETWORK_STATE = {

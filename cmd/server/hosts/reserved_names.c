@@ -2,9 +2,11 @@
 
 #include "cmd/server/hosts/name_mentions.h"
 #include "cmd/server/provider/admission.h"
+#include "cmd/server/publish/label_holders.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/multimap.h"
+#include "mesh/derive/derive.h"
 #include "mesh/kinds/kinds.h"
 #include "store/records/revision.h"
 #include "store/store.h"
@@ -251,10 +253,23 @@ static struct str find_document(const struct reserved_names *all, const struct r
                : name_mentions_addressing(all->mentions, c->ns, c->name);
 }
 
+static struct str describe_selecting(const struct reserved_names *all, const struct object *o,
+                                     struct arena *a)
+{
+    const struct str label = object_label(a, &o->meta);
+
+    return derivation_reword(
+        publish_derivation(all->server->publish),
+        arena_printf(a, "%.*s selects a label that comes with that name, so it needs a grant",
+                     STR_ARG(label)),
+        a);
+}
+
 static int find_reason(void *arg, const struct registry_claim *c, struct arena *a,
                        struct str *reason, struct err *err)
 {
     struct reserved_names *all = arg;
+    const struct object *selecting = NULL;
     struct str holder, document;
 
     if (!all->has_rows && read_rows(all, a, err))
@@ -263,12 +278,17 @@ static int find_reason(void *arg, const struct registry_claim *c, struct arena *
         read_documents(all, a);
     holder = find_grant(all, c, a);
     document = holder.n > 0 ? STR_NONE : find_document(all, c);
+    if (holder.n == 0 && document.n == 0 &&
+        label_holders_find_document(all->server, c, a, &selecting, err))
+        return -1;
     *reason = STR_NONE;
     if (holder.n > 0)
         *reason = arena_printf(a, "that was granted to %.*s", STR_ARG(holder));
     else if (document.n > 0)
         *reason =
             arena_printf(a, "%.*s mentions that name, so it needs a grant", STR_ARG(document));
+    else if (selecting)
+        *reason = describe_selecting(all, selecting, a);
     return 0;
 }
 

@@ -1,5 +1,6 @@
 #include "cmd/server/publish/label_grants.h"
 
+#include "cmd/server/publish/label_holders.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
@@ -101,17 +102,20 @@ static bool is_reserved(const struct server_state *s, const struct label *l, str
     return reserved;
 }
 
-static bool row_grants(const struct server_state *s, const struct registry_host *h,
-                       const struct local_service *svc, struct label_row *row,
-                       const struct label *l, struct str text)
+/* Of the common labels, only the role of a gateway is recorded. */
+static bool is_recorded(const struct label *l)
+{
+    return !entitlement_is_common(l->key) || str_eq(l->key, STR(GATEWAY_LABEL));
+}
+
+static bool row_grants(const struct registry_host *h, const struct local_service *svc,
+                       struct label_row *row, const struct label *l, struct str text)
 {
     if (label_list_has(list_for(row, svc), text))
         return true;
     if (label_list_has(&row->roles[LABEL_OF_TOKEN], text))
         return is_granted_by_name(h, svc->ns, svc->name);
-    /* The host could take it. It is missing if the row is full, or from an earlier release. */
-    return h->unrestricted && !is_app(l) && (!svc->is_gateway || entitlement_is_common(l->key)) &&
-           !label_list_has(&row->revoked, text) && !is_reserved(s, l, text);
+    return h->unrestricted && !is_recorded(l) && !label_list_has(&row->revoked, text);
 }
 
 static bool counts_in_namespace(const struct server_state *s, const struct registry_host *h,
@@ -150,7 +154,7 @@ void label_grants_mark(const struct server_state *s, const struct registry_host 
             has_failed = true;
         }
         is_read = true;
-        if (!has_failed && row_grants(s, h, svc, &row, l, text_of(l, a)))
+        if (!has_failed && row_grants(h, svc, &row, l, text_of(l, a)))
             continue;
         if (!has_failed && counts_in_namespace(s, h, svc, &row, l, text_of(l, a)))
             svc->namespace_only.items[svc->namespace_only.count++] = *l;
@@ -225,20 +229,40 @@ static bool takes_free_labels(const struct claim *c)
             str_eq(c->svc->ns, str_from(c->server->settings.root_namespace)));
 }
 
+/* Return 1 if a document gives something by the label to a service that the host may not offer, 0
+ * if not, and -1 after a failure. */
+static int is_held(struct claim *c, const struct label *l, struct err *err)
+{
+    struct str *holders, ns = STR_NONE;
+    struct err ignored;
+    size_t count;
+
+    if (label_holders_list(c->server, c->svc, l, &c->arena, &holders, &count, err))
+        return -1;
+    for (size_t i = 0; i < count; i++) {
+        (void)str_cut(&holders[i], '/', &ns);
+        if (may_offer(c->server, c->host, ns, holders[i], &ignored))
+            return 1;
+    }
+    return 0;
+}
+
 /* Return 1 if the label is free for this service, 0 if not, and -1 after a failure. */
 static int is_free(struct claim *c, const struct label *l, struct str text, struct err *err)
 {
     const struct local_service *svc = c->svc;
     struct err ignored;
+    int held;
 
-    if (!takes_free_labels(c) || is_reserved(c->server, l, text))
+    if (!takes_free_labels(c) || !is_recorded(l) || is_reserved(c->server, l, text))
         return 0;
-    if (entitlement_is_common(l->key))
-        return str_eq(l->key, STR(GATEWAY_LABEL));
     if (is_app(l) && !str_eq(l->value, svc->name) &&
         may_offer(c->server, c->host, svc->ns, l->value, &ignored))
         return 0;
-    if (!svc->is_gateway)
+    held = c->host->unrestricted ? is_held(c, l, err) : 0;
+    if (held)
+        return held < 0 ? -1 : 0;
+    if (!svc->is_gateway || entitlement_is_common(l->key))
         return 1;
     if (!c->others &&
         label_row_list(c->server->store, svc->ns, &c->arena, &c->others, &c->other_count, err))
@@ -273,7 +297,6 @@ static int find_list(struct claim *c, const struct label *l, struct str text,
     return is < 0 ? -1 : 0;
 }
 
-/* Labels that the host has without a row are recorded too, for other hosts of the service. */
 static int claim_labels(struct claim *c, bool *changed, struct err *err)
 {
     const struct local_service *svc = c->svc;

@@ -8,7 +8,8 @@
  *   - with the name, if it is `app=NAME` or a Gateway's label with that name, which is like `app`;
  *   - when a host that may take free names registers it, or a gateway of the root namespace does,
  *     unless it is the `app` of a service that the host may not offer, or a gateway registers the
- *     label of another gateway of its namespace, or a token has carried the label;
+ *     label of another gateway of its namespace, or a token has carried the label, or, for the
+ *     former, a document gives something by it to the service of another host (label_holders.h);
  *   - once, to what was registered under a release that had no such grants.
  *
  * Labels that a team can choose for itself count only for the documents of its namespace. These are

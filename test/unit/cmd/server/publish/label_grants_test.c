@@ -68,7 +68,7 @@ static void publish(struct server_world *m, struct str host)
     WORLD_OK(&m->w, publish_now(m->state.publish, &m->w.err));
 }
 
-/* Report whether anything that is sent to the host contains the text. */
+/* Report whether anything that is sent to the host, while it calls blog, contains the text. */
 static bool is_sent(struct server_world *m, struct str host, const char *text)
 {
     const struct map_entry *e;
@@ -77,8 +77,8 @@ static bool is_sent(struct server_world *m, struct str host, const char *text)
 
     publish(m, host);
     WORLD_OK(&m->w, host_view_make(&m->state, publish_catalog(m->state.publish),
-                                   registry_host(m->state.registry, host), STR_NONE, STR_NONE, &v,
-                                   &m->w.err));
+                                   registry_host(m->state.registry, host), STR_NONE,
+                                   STR("default/blog.default.svc.cluster.local"), &v, &m->w.err));
     for (size_t i = 0; (e = map_each(&v.resources.by_key, &i));)
         has |= text_has(str_from(((const struct resource *)e->value)->json), text);
     host_view_done(&v);
@@ -160,6 +160,129 @@ TEST(a_document_gives_nothing_before_the_grant_that_status_names)
         CHECK(!is_sent(&m, blog, "gift.test"));
         server_close(&m);
     }
+}
+
+static void withdraw(struct server_world *m, struct str host)
+{
+    WORLD_OK(&m->w, registry_host_delete(m->state.registry, host, NULL, &m->w.err));
+    publish(m, host);
+}
+
+static bool may_offer(struct server_world *m, struct str host, const char *ns, const char *name)
+{
+    return registry_may(m->state.registry, host, str_from(ns), str_from(name), str_from(name),
+                        &m->w.err) == 0;
+}
+
+TEST(a_label_that_gives_something_stays_with_its_first_service)
+{
+    static const char labels[] = "\"role\":\"front\",\"app\":\"vault\",\"version\":\"v2\"";
+
+    for (size_t i = 0; i < COUNT(gifts); i++) {
+        struct server_world m;
+        struct str first, replica, blog;
+
+        if (strstr(gifts[i].grant, "version")) /* all services share such a label */
+            continue;
+        server_open(&m);
+        first = server_add_host(&m, "first", "");
+        blog = server_add_host(&m, "blog", "");
+        offer(&m, blog, "blog", false, "");
+        server_apply(&m, gifts[i].documents);
+        publish(&m, blog);
+        offer(&m, first, "first", gifts[i].is_gateway, labels);
+        CHECK(is_sent(&m, first, "gift.test"));
+        offer(&m, blog, "blog", gifts[i].is_gateway, labels);
+        CHECK(!is_sent(&m, blog, "gift.test"));
+        offer_in(&m, blog, "other", "blog", gifts[i].is_gateway, labels);
+        CHECK(!is_sent(&m, blog, "gift.test"));
+
+        withdraw(&m, first);
+        CHECK(!may_offer(&m, blog, "default", "first"));
+        CHECK(strstr(m.w.err.text, "weft host grant blog default/first"));
+        offer(&m, blog, "blog", !gifts[i].is_gateway, labels);
+        CHECK(!is_sent(&m, blog, "gift.test"));
+        offer(&m, blog, "blog", gifts[i].is_gateway, labels);
+        CHECK(!is_sent(&m, blog, "gift.test"));
+        CHECK(text_has(status_of(&m, blog),
+                       arena_printf(&m.w.arena, "weft host grant blog %s\"", gifts[i].grant).p));
+        WORLD_OK(&m.w, change(&m, blog, gifts[i].grant, false));
+        CHECK(is_sent(&m, blog, "gift.test"));
+
+        offer(&m, blog, "blog", false, "");
+        publish(&m, blog);
+        replica = server_add_host(&m, "replica", "first");
+        offer(&m, replica, "first", gifts[i].is_gateway, labels);
+        CHECK(is_sent(&m, replica, "gift.test"));
+        server_close(&m);
+    }
+}
+
+#define SAFE(selector)                                                                             \
+    DOCUMENT("v1", "Service", "safe", "{selector: {" selector "}, ports: [{name: http, port: 80}]}")
+
+TEST(no_other_host_gets_the_calls_of_a_service_by_labels_or_by_a_name)
+{
+    struct server_world m;
+    struct str first, other;
+
+    server_open(&m);
+    first = server_add_host(&m, "first", "");
+    other = server_add_host(&m, "other", "");
+    server_apply(&m, SAFE("role: front, tier: pay"));
+    publish(&m, first);
+    CHECK(may_offer(&m, other, "default", "safe"));
+    offer(&m, first, "first", false, "\"role\":\"front\",\"tier\":\"pay\",\"app\":\"vault\"");
+    offer(&m, other, "other", false, "\"role\":\"front\""); /* one label at a time */
+    offer(&m, other, "other", false, "\"tier\":\"pay\"");
+    offer(&m, other, "other", false, "\"role\":\"front\",\"tier\":\"pay\"");
+    CHECK(text_has(status_of(&m, other), "default/other:role=front default/other:tier=pay"));
+    CHECK(!may_offer(&m, other, "default", "safe") && may_offer(&m, first, "default", "safe"));
+    CHECK(may_offer(&m, other, "default", "vault"));
+    server_apply(&m, SAFE("app: vault"));
+    publish(&m, first);
+    CHECK(!may_offer(&m, other, "default", "vault") && may_offer(&m, first, "default", "vault"));
+    CHECK(may_offer(&m, other, "other", "vault"));
+    server_close(&m);
+}
+
+TEST(labels_are_shared_on_one_host_and_before_a_document_gives_by_them)
+{
+    struct server_world m;
+    struct str first, other;
+
+    server_open(&m);
+    first = server_add_host(&m, "first", "");
+    other = server_add_host(&m, "other", "");
+    server_apply(&m,
+                 SAFE("tier: pay") DOCUMENT("security.istio.io/v1", "AuthorizationPolicy", "closed",
+                                            "{selector: {matchLabels: {role: front}}}"));
+    publish(&m, first);
+    offer(&m, first, "first", false, "\"role\":\"front\",\"tier\":\"pay\"");
+    offer(&m, first, "second", false, "\"tier\":\"pay\"");
+    CHECK(text_has(status_of(&m, first), "default/second:tier=pay\"],\"refusedLabels\":[]"));
+    offer(&m, other, "other", false, "\"role\":\"front\"");
+    server_apply(&m, SAFE("role: front"));
+    publish(&m, other);
+    offer(&m, other, "other", false, "\"role\":\"front\"");
+    CHECK(text_has(status_of(&m, other), "default/other:role=front\"],\"refusedLabels\":[]"));
+    server_close(&m);
+}
+
+TEST(a_program_that_only_calls_leaves_the_role_to_the_first_gateway)
+{
+    struct server_world m;
+    struct str cron, edge;
+
+    server_open(&m);
+    cron = server_add_host(&m, "cron", "");
+    edge = server_add_host(&m, "edge", "");
+    offer(&m, cron, "cron", true, "\"" CALLERS_LABEL "\":\"true\"");
+    server_apply(&m, NETWORKING("Gateway", "all", "{" SERVERS "}"));
+    publish(&m, edge);
+    offer(&m, edge, "edge", true, "");
+    CHECK(is_sent(&m, edge, "gift.test"));
+    server_close(&m);
 }
 
 TEST(a_policy_applies_by_a_label_without_a_grant)
