@@ -264,6 +264,17 @@ def publishing(m, host):
     return "publish", host, "--to", "bank/web", "--credential", "own"
 
 
+@pytest.mark.parametrize("host", ["www.shop.test", "*.shop.test"])
+def test_an_editor_publishes_no_wildcard_and_no_path_of_another_team(m, host):
+    words = publishing(m, host)
+    before = m.revision()
+    assert "WEFT1701" in weft(m, *words, team="bank", code=DENIED)
+    assert m.revision() == before
+    weft(m, "publish", host, "--to", "shop/web", "--credential", "own")
+    assert "WEFT1701" in weft(m, "publish", host, "--path", "/login=bank/web", team="bank", code=DENIED)
+    assert m.revision() == before + 1
+
+
 @pytest.mark.parametrize("host", ["shop.test", "*.shop.test"])
 def test_a_site_cannot_take_the_host_of_a_route(m, host):
     name = host.replace("*", "www")

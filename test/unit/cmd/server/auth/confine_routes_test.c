@@ -233,3 +233,35 @@ TEST(a_host_that_a_gateway_takes_back_does_not_stay_by_a_wildcard)
                  SERVERS("shared", "'*'") RULES("depot", "a", "infra/shared", "www.test", ""));
     server_close(&t.m);
 }
+
+#define LABELLED(value)                                                                            \
+    "---\napiVersion: v1\nkind: Namespace\nmetadata: {name: depot, labels: {shared: " value "}}\n"
+
+TEST(a_gateway_does_not_begin_to_select_by_a_label_that_an_editor_wrote)
+{
+    static const char *const gateways[] = {
+        LISTENERS(OWN("matchLabels: {shared: a}")),
+        LISTENERS(OWN("matchLabels: {shared: b}")), /* a later change could select its value */
+        LISTENERS(OWN("matchExpressions: [{key: shared, operator: Exists}]")),
+    };
+    struct teams t;
+
+    open_teams(&t);
+    team_apply(&t.m, t.editor, LABELLED("a"), 200);
+    /* The team's own Gateway does not make the label an administrator's. */
+    server_apply(&t.m,
+                 API("Gateway", IN("depot", "own"),
+                     "{gatewayClassName: a, listeners: [" OWN("matchLabels: {shared: a}") "]}")
+                     LABELLED("a"));
+    for (size_t i = 0; i < COUNT(gateways); i++) {
+        const struct response r = server_call(&t.m, SENDER_ROOT, "POST", "/v1/apply", gateways[i]);
+
+        CHECK(r.status >= 400 && text_has(r.text, "an editor of depot may have written"));
+    }
+    server_apply(&t.m, LISTENERS(OWN("matchLabels: {other: a, " NAME_LABEL ": depot}")));
+    server_apply(&t.m, LISTENERS(OWN("matchLabels: {shared: a}")) LABELLED("a"));
+    server_apply(&t.m, gateways[2]);
+    server_apply(&t.m, LISTENERS(OPEN));
+    team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/4/rollback?openAccess", NULL, 200);
+    server_close(&t.m);
+}
