@@ -231,7 +231,7 @@ def test_a_response_in_json_has_the_warning_too(mesh):
 @pytest.mark.parametrize(
     "target,body",
     [
-        ("/v1/tokens", {"uses": "1", "ttl": "1h", "from": "", "labels": ""}),
+        ("/v1/tokens", {"uses": "1", "ttl": "1h", "labels": ""}),
         ("/v1/hosts", {"name": "bundled", "address": "10.1.2.3", "removeAfter": ""}),
         ("/v1/hosts/web/drain?dryRun=", {"deadline": ""}),
         ("/v1/gossip/enable", {"zone": ""}),
@@ -243,6 +243,13 @@ def test_an_empty_value_that_releases_send_gets_a_warning(mesh, target, body):
     query = urllib.parse.parse_qsl(target.partition("?")[2], keep_blank_values=True)
     empty = {name for name, value in [*query, *body.items()] if value == ""} - {"dryRun"}
     assert status < 300 and set(re.findall(r"(\w+) is empty, so", str(response["warnings"]))) == empty
+
+
+@pytest.mark.parametrize("member", ["services", "from"])
+@pytest.mark.parametrize("value", ["", " , ", []])
+def test_an_empty_list_lifts_no_restriction_of_a_token(mesh, member, value):
+    status, response = mesh.api("POST", "/v1/tokens", {member: value})
+    assert status == 422 and f"{member} must not be" in response["detail"]
 
 
 def test_an_empty_failure_is_none(mesh):
