@@ -72,8 +72,9 @@ static void read_regex(struct request_set *s, struct arena *a)
             rest.n > 1 && rest.p[0] == '\\' && str_has(STR(REGEX_SPECIAL "/-"), rest.p[1]);
         const struct str after = str_sub(rest, is_escaped ? 2 : 1, rest.n);
 
-        /* A quantifier also applies across an empty quotation or a change of flags. */
-        if ((!is_escaped && str_has(STR(REGEX_SPECIAL), rest.p[0])) ||
+        /* A quantifier applies to all bytes of a letter in UTF-8, and also across an empty
+         * quotation or a change of flags. */
+        if ((!is_escaped && str_has(STR(REGEX_SPECIAL), rest.p[0])) || (uint8_t)rest.p[0] > 0x7f ||
             (after.n > 0 && str_has(STR("?*{"), after.p[0])) || str_starts(after, STR("\\Q")) ||
             str_starts(after, STR("\\E")) ||
             (str_starts(after, STR("(?")) && !str_starts(after, STR("(?:"))))
