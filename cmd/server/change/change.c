@@ -211,6 +211,7 @@ static void check_set(struct server_state *s, struct change *x)
     validate_change(publish_index(s->publish), &x->objects, x->deletion_count, &scope,
                     &x->findings);
     gateway_hosts_check(x);
+    gateway_api_check_selectors(x);
     if (x->findings.errors > 0)
         return;
     review_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);
