@@ -123,6 +123,7 @@ const struct command *command_at(size_t i)
                   {change_commands, change_command_count},
                   {&publish_command, 1},
                   {&allow_command, 1},
+                  {&agree_command, 1},
                   {history_commands, history_command_count},
                   {ctl_commands, ctl_command_count},
                   {&status_command, 1},  {&doctor_command, 1},

@@ -36,6 +36,7 @@ extern const size_t service_command_count;
 extern const struct command explain_command, schema_command, failures_command,
     policy_suggest_command, doctor_command, status_command, tap_command, top_command;
 extern const struct command analyze_command, console_command, export_istio_command, report_command;
+extern const struct command agree_command;
 extern const struct command publish_command, allow_command, upgrade_check_command;
 
 /* commands.c: all of them, in the order of help. */

@@ -19,6 +19,8 @@
  *               and in base64, as is `drop`.
  *   plaintext   Each caller has `address`, `port`, `open` (connections) and `agoMs`, and `mutual`
  *               if it has since used mutual TLS. All are sent after the hello, and then changes.
+ *   kept        Each item has the `key` of a document, and its `value` or `absent`. A Credential
+ *               has neither, but `otherUsers` if it admits others than the server's.
  *   callers     Each is "NAMESPACE/SERVICE SPIFFE-URI". All are sent for a new one, and hourly.
  *
  * From the server:
@@ -46,7 +48,7 @@ static const struct {
         {"hello",
          {"version:string features:array host:string address:string addressIsSet:boolean "
           "network:string metricsPort:number epoch:string revision:number stamp:string "
-          "hybridGroup:boolean "
+          "left:string hybridGroup:boolean "
           "storeSeq:number sum:string ejections:string subscriptions:array "
           "services:array sketch:string ejectionSketch:string listings:boolean tlsLibrary:string",
           NULL}},
@@ -65,10 +67,12 @@ static const struct {
     [MESSAGE_PLAINTEXT] = {"plaintext", {"callers:array", NULL}},
     [MESSAGE_CALLERS] = {"callers", {"callers:array agoMs:array", NULL}},
     [MESSAGE_RECEIPT] = {"receipt", {"number:number", NULL}},
+    [MESSAGE_KEPT] = {"kept", {"items:array", NULL}},
     [MESSAGE_PING] = {"ping", {"", NULL}},
     [MESSAGE_WELCOME] = {"welcome",
                          {NULL, "epoch:string server:string reset:boolean diverged:boolean "
-                                "stamp:string storeSeq:number drop:string features:array"}},
+                                "held:boolean agreed:boolean stamp:string storeSeq:number "
+                                "drop:string features:array"}},
     [MESSAGE_NAME] = {"name", {NULL, "name:string namespace:string commonServices:string"}},
     [MESSAGE_REFUSED] = {"refused",
                          {NULL,

@@ -31,6 +31,7 @@ enum message_type {
     MESSAGE_PLAINTEXT,
     MESSAGE_CALLERS,
     MESSAGE_RECEIPT,
+    MESSAGE_KEPT,
     MESSAGE_PING,
     /* from the server */
     MESSAGE_WELCOME,

@@ -34,7 +34,7 @@ struct xds_server {
     size_t name_count; /* subscriptions of all calls */
     size_t scale;      /* of the limits */
     int64_t warned_ms;
-    bool is_held;
+    unsigned held; /* bits by type */
 };
 
 /* ---- calls ---- */
@@ -146,7 +146,8 @@ static enum grpc_step on_writable(struct grpc_call *grpc, struct err *err)
 
     (void)err; /* nothing fails here */
     buf_init(&message, XDS_MESSAGE_MAX * s->scale + XDS_NAME_MAX);
-    while (!s->is_held && grpc_call_has_room(grpc) && xds_stream_next(c->xds, &message)) {
+    xds_stream_hold(c->xds, s->held);
+    while (grpc_call_has_room(grpc) && xds_stream_next(c->xds, &message)) {
         if (message.failed)
             log_error("what %s asks for does not fit into a message of %zu bytes", s->o.clients,
                       XDS_MESSAGE_MAX * s->scale);
@@ -208,11 +209,11 @@ void xds_server_repeat(struct xds_server *s, enum xds_type type)
     }
 }
 
-void xds_server_hold(struct xds_server *s, bool is_held)
+void xds_server_hold(struct xds_server *s, unsigned held)
 {
-    bool is_released = s->is_held && !is_held;
+    bool is_released = s->held & ~held;
 
-    s->is_held = is_held;
+    s->held = held;
     if (is_released)
         xds_server_invalidate(s);
 }

@@ -56,8 +56,8 @@ void xds_server_adopt(struct xds_server *s, struct io *io);
 struct xds_state xds_server_state(const struct xds_server *s);
 /* As xds_stream_rejection, of any call. */
 struct str xds_server_rejection(const struct xds_server *s, enum xds_type type, struct str name);
-/* While it is held, the server takes requests but sends nothing. */
-void xds_server_hold(struct xds_server *s, bool is_held);
+/* The server takes requests of these types, as bits, but sends no responses. */
+void xds_server_hold(struct xds_server *s, unsigned held);
 /* Look up all subscribed resources again and send those that have changed. */
 void xds_server_invalidate(struct xds_server *s);
 void xds_server_repeat(struct xds_server *s, enum xds_type type); /* see xds_stream_repeat */

@@ -66,6 +66,7 @@ struct xds_stream {
     xds_each_fn *each;
     void *arg;
     size_t scale; /* of the limits */
+    unsigned held; /* bits by type */
     struct str node, metadata, zone;
     struct subscription of[XDS_TYPES];
 };
@@ -569,6 +570,11 @@ void xds_stream_repeat(struct xds_stream *s, enum xds_type type)
     }
 }
 
+void xds_stream_hold(struct xds_stream *s, unsigned held)
+{
+    s->held = held;
+}
+
 bool xds_stream_next(struct xds_stream *s, struct buf *out)
 {
     static const enum xds_type of_proxies[XDS_TYPES] = {XDS_CLUSTER, XDS_ENDPOINTS, XDS_SECRET,
@@ -580,7 +586,7 @@ bool xds_stream_next(struct xds_stream *s, struct buf *out)
         struct lookup l = {0};
         bool has;
 
-        if (!s->of[type].is_due)
+        if (!s->of[type].is_due || (s->held & BIT(type)))
             continue;
         s->of[type].is_due = false;
         arena_init(&l.arena);

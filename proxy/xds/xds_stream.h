@@ -61,6 +61,8 @@ int xds_stream_on_request(struct xds_stream *s, struct str message, struct str *
 void xds_stream_invalidate(struct xds_stream *s); /* resources may have changed */
 /* Send the resources of a type again, although they have not changed. */
 void xds_stream_repeat(struct xds_stream *s, enum xds_type type);
+/* Responses of these types, as bits, stay due. */
+void xds_stream_hold(struct xds_stream *s, unsigned held);
 /* Write the next response that is due. Returns false if there is none. */
 bool xds_stream_next(struct xds_stream *s, struct buf *out);
 

@@ -114,6 +114,7 @@ ROUTES = {
         "POST /v1/authority/jwks/new-key",
         "POST /v1/authority/jwks/use-new-key",
         "POST /v1/authority/jwks/drop-other-keys",
+        "POST /v1/agree",
         "POST /v1/backup",
         "POST /v1/audit/collect",
         "POST /v1/gossip/enable",

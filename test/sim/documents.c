@@ -21,23 +21,106 @@ static const char *selector(enum service_id s)
     return text("selector: {matchLabels: {app: %s}}", service_names[s]);
 }
 
+/* ---- the documents of a model ---- */
+
+static const char *mesh_strict(void)
+{
+    return document("security", "PeerAuthentication", "strict-mesh", "mtls: {mode: STRICT}");
+}
+
+static const char *alias(void)
+{
+    return "apiVersion: v1\nkind: Service\nmetadata: {name: alias}\n"
+           "spec: {selector: {app: wiki}, ports: [{name: http, port: 80}]}\n";
+}
+
+static const char *strict(enum service_id s)
+{
+    return document("security", "PeerAuthentication", text("strict-%s", service_names[s]),
+                    text("%s, mtls: {mode: STRICT}", selector(s)));
+}
+
+static const char *allow(enum service_id s, enum policy policy)
+{
+    const char *spec = selector(s);
+
+    if (policy == ALLOW_CLIENT || policy == ALLOW_GATEWAY)
+        spec =
+            text("%s, rules: [{from: [{source: {principals: [cluster.local/ns/default/sa/%s]}}]}]",
+                 spec, policy_words[policy]);
+    return document("security", "AuthorizationPolicy", text("allow-%s", service_names[s]), spec);
+}
+
+static const char *site(enum service_id s)
+{
+    const char *service = service_names[s], *name = text("site-%s", service);
+    const char *gateway =
+        text("selector: {istio: ingressgateway}, servers: [{hosts: [%s.example.com], "
+             "port: {number: 80, name: http, protocol: HTTP}}]",
+             service);
+    const char *routes = text(
+        "hosts: [%s.example.com], gateways: [%s], http: [{route: [{destination: {host: %s}}]}]",
+        service, name, service);
+
+    return text("%s---\n%s", document("networking", "Gateway", name, gateway),
+                document("networking", "VirtualService", name, routes));
+}
+
+static const char *min_health(enum service_id s)
+{
+    return document("networking", "DestinationRule", text("min-health-%s", service_names[s]),
+                    text("host: %s, trafficPolicy: {outlierDetection: "
+                         "{consecutive5xxErrors: 0, minHealthPercent: 30}}",
+                         service_names[s]));
+}
+
+static void submit(bool is_wanted, const char *documents, const char *flags)
+{
+    mesh_write(CONTROL, "change.yaml", documents);
+    mesh_require(CONTROL, text("weft %s -f change.yaml%s", is_wanted ? "apply" : "delete", flags));
+}
+
+static void submit_if(unsigned had, unsigned has, const char *documents)
+{
+    if (had != has)
+        submit(has, documents, "");
+}
+
+void documents_apply_difference(const struct model *from, const struct model *to)
+{
+    submit_if(from->is_strict, to->is_strict, mesh_strict());
+    submit_if(from->has_alias, to->has_alias, alias());
+    for (enum service_id s = SHOP; s < SERVICES; s++) {
+        submit_if(from->services[s].is_strict, to->services[s].is_strict, strict(s));
+        submit_if(from->services[s].policy, to->services[s].policy, allow(s, to->services[s].policy));
+        submit_if(from->services[s].has_site, to->services[s].has_site, site(s));
+        submit_if(from->services[s].uses_unhealthy, to->services[s].uses_unhealthy, min_health(s));
+    }
+}
+
+/* ---- operations ---- */
+
 static void change(bool is_wanted, const char *documents)
 {
+    const bool waits = is_wanted && judge_is_settled();
+
     judge_follow();
     judge_await_server();
-    mesh_write(CONTROL, "change.yaml", documents);
-    if (is_wanted && judge_is_settled()) {
-        mesh_require(CONTROL, "weft apply -f change.yaml --wait");
-        return;
-    }
-    mesh_require(CONTROL, is_wanted ? "weft apply -f change.yaml" : "weft delete -f change.yaml");
-    thread_sleep(PUSH_MS);
+    submit(is_wanted, documents, waits ? " --wait" : "");
+    if (!waits)
+        thread_sleep(PUSH_MS);
+}
+
+static bool takes_changes(void)
+{
+    return mesh_takes_commands(CONTROL) && !model.is_behind;
 }
 
 static bool flip(bool *flag, const struct step *s)
 {
-    if (!mesh_takes_commands(CONTROL) || *flag == s->choice)
+    if (!takes_changes() || *flag == s->choice)
         return false;
+    recovery_note_revision();
     *flag = s->choice;
     return true;
 }
@@ -46,8 +129,7 @@ bool set_mesh_strict(const struct step *s)
 {
     if (!flip(&model.is_strict, s))
         return false;
-    change(s->choice,
-           document("security", "PeerAuthentication", "strict-mesh", "mtls: {mode: STRICT}"));
+    change(s->choice, mesh_strict());
     return true;
 }
 
@@ -64,45 +146,28 @@ bool set_strict(const struct step *s)
 {
     if (!begin_policy(s) || !flip(&model.services[s->service].is_strict, s))
         return false;
-    change(s->choice,
-           document("security", "PeerAuthentication", text("strict-%s", service_names[s->service]),
-                    text("%s, mtls: {mode: STRICT}", selector(s->service))));
+    change(s->choice, strict(s->service));
     return true;
 }
 
 bool set_policy(const struct step *s)
 {
     enum policy *policy = &model.services[s->service].policy;
-    const char *spec = selector(s->service);
 
-    if (!mesh_takes_commands(CONTROL) || *policy == s->choice || !begin_policy(s))
+    if (!takes_changes() || *policy == s->choice || !begin_policy(s))
         return false;
+    recovery_note_revision();
     *policy = s->choice;
-    if (*policy == ALLOW_CLIENT || *policy == ALLOW_GATEWAY)
-        spec =
-            text("%s, rules: [{from: [{source: {principals: [cluster.local/ns/default/sa/%s]}}]}]",
-                 spec, policy_words[*policy]);
-    change(*policy != ALLOW_ALL, document("security", "AuthorizationPolicy",
-                                          text("allow-%s", service_names[s->service]), spec));
+    change(*policy != ALLOW_ALL, allow(s->service, *policy));
     return true;
 }
 
 bool set_site(const struct step *s)
 {
-    const char *service = service_names[s->service], *name = text("site-%s", service);
-    const char *gateway =
-        text("selector: {istio: ingressgateway}, servers: [{hosts: [%s.example.com], "
-             "port: {number: 80, name: http, protocol: HTTP}}]",
-             service);
-    const char *routes = text(
-        "hosts: [%s.example.com], gateways: [%s], http: [{route: [{destination: {host: %s}}]}]",
-        service, name, service);
-
     if (s->service == DB || !flip(&model.services[s->service].has_site, s))
         return false;
     model.services[s->service].had_site = true;
-    change(s->choice, text("%s---\n%s", document("networking", "Gateway", name, gateway),
-                           document("networking", "VirtualService", name, routes)));
+    change(s->choice, site(s->service));
     return true;
 }
 
@@ -111,8 +176,7 @@ bool set_alias(const struct step *s)
 {
     if (!flip(&model.has_alias, s))
         return false;
-    change(s->choice, "apiVersion: v1\nkind: Service\nmetadata: {name: alias}\n"
-                      "spec: {selector: {app: wiki}, ports: [{name: http, port: 80}]}\n");
+    change(s->choice, alias());
     if (!s->choice || !judge_is_settled() || model.is_ejected[CLIENT])
         return true;
     if (system_random(2) == 0) /* nobody needs it yet */
@@ -125,14 +189,9 @@ bool set_alias(const struct step *s)
 /* It does not apply to roles. */
 bool set_min_health(const struct step *s)
 {
-    const char *service = service_names[s->service];
-
     if (s->service == DB || !flip(&model.services[s->service].uses_unhealthy, s))
         return false;
-    change(s->choice, document("networking", "DestinationRule", text("min-health-%s", service),
-                               text("host: %s, trafficPolicy: {outlierDetection: "
-                                    "{consecutive5xxErrors: 0, minHealthPercent: 30}}",
-                                    service)));
+    change(s->choice, min_health(s->service));
     return true;
 }
 

@@ -15,8 +15,6 @@
 #define OVERLOAD_MS 4000
 #define FLAP_MS     30000
 
-enum { BREAK_STOP, BREAK_KILL, BREAK_PAUSE, BREAK_CUT };
-
 const char *const fault_words[] = {"stop", "kill", "pause", "cut", NULL};
 const char *const wait_words[] = {"1", "1", "1", "3", "3", "3", "10", "10", "50", NULL};
 const char *const traffic_words[] = {"frequent", "rare", NULL};
@@ -262,6 +260,7 @@ bool settle_mesh(const struct step *s)
         return false;
     for (enum host_id h = WEB1; h < HOSTS; h++)
         mend_host(&(struct step){.host = h});
+    apply_missing(NULL);
     judge_end_operation();
     sleep_s(JUDGE_RECOVERY_MS / 1000);
     return true;

@@ -9,7 +9,7 @@
 #define DRAWN_STEPS 60
 #define HURRY_MS    3000 /* around each change */
 
-enum topic { TIME, EDITS, ACCESS, SITES, HEALTH, DEPLOYS, ROLES, FAULTS, LOAD, RARE, TOPICS };
+enum topic { TIME, EDITS, ACCESS, SITES, HEALTH, DEPLOYS, ROLES, FAULTS, LOAD, RARE, PAST, TOPICS };
 
 struct operation {
     const char *name;
@@ -49,6 +49,16 @@ static const struct operation operations[] = {
     {"restart",     restart_host,         FAULTS,  1, OUTSIDE,    0,            NULL},
     {"overload",    overload_host,        LOAD,    5, OUTSIDE,    0,            NULL},
     {"flap",        flap_service,         LOAD,    3, WEB_HOSTS,  0,            NULL},
+    {"backup",      make_backup,          PAST,    3, 0,          0,            NULL},
+    {"snapshot",    make_snapshot,        PAST,    2, 0,          0,            NULL},
+    {"restore",     restore_server,       PAST,    3, 0,          0,            restore_words},
+    {"reset",       reset_server,         PAST,    2, 0,          0,            NULL},
+    {"diverge",     change_while_behind,  PAST,    3, 0,          SERVICES,     NULL},
+    {"join",        join_host,            PAST,    2, 0,          0,            NULL},
+    {"lose-rules",  lose_rules,           PAST,    2, WEB_HOSTS,  0,            NULL},
+    {"reapply",     apply_missing,        PAST,    3, 0,          0,            NULL},
+    {"agree",       agree_to_older,       PAST,    3, 0,          0,            NULL},
+    {"rollback",    roll_back,            PAST,    4, 0,          0,            rollback_words},
     {"traffic",     set_traffic,          RARE,    2, 0,          0,            traffic_words},
     {"eject",       eject_host,           RARE,    1, CLIENT + 1, 0,            NULL},
     {"day",         pass_day,             RARE,    2, 0,          0,            NULL},
@@ -70,6 +80,10 @@ static operation_fn *const sequels[][2] = {
     {promote_instance, start_database},
     {start_database, break_host},
     {mend_host, pass_time},
+    {make_backup, set_policy},
+    {make_snapshot, set_mesh_strict},
+    {restore_server, join_host},
+    {reset_server, join_host},
 };
 
 /* A history has the topics of one theme, so that their operations meet often, and sometimes one
@@ -86,6 +100,8 @@ static const struct theme {
     {SERVICES, BIT(DEPLOYS) | BIT(HEALTH)},
     {DB, BIT(ROLES) | BIT(FAULTS)},
     {DB, BIT(ROLES) | BIT(FAULTS) | BIT(LOAD)},
+    {SERVICES, BIT(ACCESS) | BIT(PAST)},
+    {SERVICES, BIT(ACCESS) | BIT(PAST) | BIT(SITES) | BIT(FAULTS)},
 };
 
 static unsigned count_words(const struct operation *o)

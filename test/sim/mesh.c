@@ -28,7 +28,7 @@ const char *text(const char *format, ...)
     return buf_cstr(&b);
 }
 
-static struct process *start(enum host_id h, const char *command)
+struct process *mesh_start_on(struct host *host, const char *command)
 {
     const char *words[WORDS_MAX + 1] = {0};
 
@@ -41,7 +41,12 @@ static struct process *start(enum host_id h, const char *command)
         command += is_quoted ? n + 2 : n;
         command += strspn(command, " ");
     }
-    return process_start(hosts[h], product_main, words);
+    return process_start(host, product_main, words);
+}
+
+static struct process *start(enum host_id h, const char *command)
+{
+    return mesh_start_on(hosts[h], command);
 }
 
 bool mesh_takes_commands(enum host_id h)

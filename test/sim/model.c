@@ -94,7 +94,7 @@ static enum outcome outcome_of(const struct model *m, enum service_id service)
 
         if (!x)
             continue;
-        if (m->faults[h] == FAULT_PAUSED || (m->faults[h] && service == DB && !x->is_standby) ||
+        if (m->faults[h] == FAULT_PAUSED || m->lacks_rules[h] || (m->faults[h] && service == DB && !x->is_standby) ||
             (build_of(x) == BUILD_BAD && !x->is_drained && !x->has_failed_deploy))
             return OUTCOME_ANY;
         if (outcome != OUTCOME_SERVED)
@@ -151,7 +151,7 @@ static struct promise promise_stranger(const struct model *m, const struct route
         return promise_former_port(m, x, &x->programs[r->port]);
     if (model_is_guarded(m, x->service))
         return refused("stranger-arrives", "stranger-keeps-stream");
-    return takes_calls(x) && !model_is_stale(m, x) && !m->faults[r->host]
+    return takes_calls(x) && !model_is_stale(m, x) && !m->faults[r->host] && !m->lacks_rules[r->host]
                ? served("plain-call-fails")
                : any;
 }
@@ -167,13 +167,49 @@ struct promise model_promise(const struct model *m, const struct route *r)
     return unused;
 }
 
+void model_take_documents(struct model *to, const struct model *from)
+{
+    for (enum service_id s = SHOP; s < SERVICES; s++) {
+        const bool had_site = to->services[s].had_site;
+
+        to->services[s] = from->services[s];
+        to->services[s].had_site |= had_site;
+    }
+    to->is_strict = from->is_strict;
+    to->has_alias = from->has_alias;
+}
+
+bool model_has_documents(const struct model *m, const struct model *of)
+{
+    bool has = m->is_strict == of->is_strict && m->has_alias == of->has_alias;
+
+    for (enum service_id s = SHOP; s < SERVICES; s++)
+        has = has && m->services[s].is_strict == of->services[s].is_strict &&
+              m->services[s].has_site == of->services[s].has_site &&
+              m->services[s].uses_unhealthy == of->services[s].uses_unhealthy &&
+              m->services[s].policy == of->services[s].policy;
+    return has;
+}
+
+bool model_admits_more(const struct model *m, const struct model *than)
+{
+    bool more = than->is_strict && !m->is_strict;
+
+    for (enum service_id s = SHOP; s < SERVICES; s++)
+        more = more || (model_is_guarded(than, s) && !model_is_guarded(m, s)) ||
+               (m->services[s].has_site && !than->services[s].has_site) ||
+               model_allows(m, CALLER_CLIENT, s) > model_allows(than, CALLER_CLIENT, s) ||
+               model_allows(m, CALLER_VISITOR, s) > model_allows(than, CALLER_VISITOR, s);
+    return more;
+}
+
 bool model_has_fault(const struct model *m)
 {
     for (enum host_id h = WEB1; h < HOSTS; h++) {
         if (m->faults[h])
             return true;
     }
-    return false;
+    return m->is_behind;
 }
 
 static const char *find_service_problem(const struct model *m, enum service_id service)
@@ -211,7 +247,7 @@ bool model_has_failed_check(const struct model *m)
 
 const char *model_find_problem(const struct model *m)
 {
-    const char *problem = NULL;
+    const char *problem = m->is_behind ? "status-misses-lost-documents" : NULL;
 
     for (enum host_id h = WEB1; h < CONTROL; h++) {
         if (m->faults[h] && !m->is_ejected[h])

@@ -51,6 +51,9 @@ struct model {
     bool has_renamed_in_fault; /* so an agent may not have compared the two names yet */
     enum fault faults[HOSTS];
     bool is_ejected[HOSTS];
+    /* The server lacks documents, and those above are the ones that the hosts keep. */
+    bool is_behind, needs_agreement;
+    bool lacks_rules[HOSTS];
 };
 
 enum caller {
@@ -85,6 +88,10 @@ bool model_loses_policy(const struct model *m, enum service_id from, enum servic
 /* Does the service's policy admit the client, or the gateway of a visitor? */
 bool model_allows(const struct model *m, enum caller caller, enum service_id service);
 struct promise model_promise(const struct model *m, const struct route *r);
+void model_take_documents(struct model *to, const struct model *from);
+bool model_has_documents(const struct model *m, const struct model *of);
+/* Would the documents of `m` let in a caller whom those of `than` refuse? */
+bool model_admits_more(const struct model *m, const struct model *than);
 bool model_has_fault(const struct model *m);
 /* Do two databases run as primaries, of which either may have the role? */
 bool model_has_rivals(const struct model *m);

@@ -50,11 +50,25 @@ program_fn *deploys_find_program(const char *name);
 extern const char *const switch_words[], *const policy_words[];
 operation_fn set_mesh_strict, set_strict, set_policy, set_site, set_alias, set_min_health,
     eject_host;
+/* Make the server's documents those of `to`. */
+void documents_apply_difference(const struct model *from, const struct model *to);
 /* Has the server the documents that it has acknowledged, and no others? */
 void documents_check(void);
 
+/* ---- recovery.c ---- */
+
+extern const char *const restore_words[], *const rollback_words[];
+operation_fn make_backup, make_snapshot, restore_server, reset_server, change_while_behind,
+    apply_missing, agree_to_older, roll_back;
+void recovery_note_revision(void); /* before the documents of the model change */
+
+/* ---- joins.c ---- */
+
+operation_fn join_host, lose_rules;
+
 /* ---- faults.c ---- */
 
+enum { BREAK_STOP, BREAK_KILL, BREAK_PAUSE, BREAK_CUT };
 enum { WAIT_10 = 6 }; /* in wait_words, whose repetitions are weights */
 extern const char *const fault_words[], *const wait_words[], *const traffic_words[];
 operation_fn break_host, mend_host, restart_host, settle_mesh, pass_day, pass_time, pass_minutes,

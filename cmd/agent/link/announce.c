@@ -73,6 +73,12 @@ static void write_service(const struct link *l, struct local_service s,
     sync_write_claim(&s, promotion, json_slot(w, NULL));
 }
 
+/* Is its port closed for as long as the server holds back its rules? */
+static bool lacks_rules(const struct link *l, const struct local_service *s)
+{
+    return l->uplink.is_diverged && coverage_of_port(l->agent->coverage, s) != COVERAGE_KNOWN;
+}
+
 /* `serves`: what is in force takes calls. */
 static void write_services(struct link *l, bool serves, struct json_writer *w)
 {
@@ -97,7 +103,7 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
         s.is_deploying = deploys_effect(l->agent->deploys, &s) >= DEPLOY_SETS_ASIDE ||
                          drains_is_announced(l->options.drains, &s);
         s.is_member = serves && is_member(l, &l->agent->local.services[i]);
-        if (s.is_tentative && !s.is_member && s.withdrawn.n == 0)
+        if (s.withdrawn.n == 0 && ((s.is_tentative && !s.is_member) || lacks_rules(l, &s)))
             s.withdrawn = STR(WITHDRAWN_UNCHECKED);
         l->members += s.is_member;
         if (transition_register(t, &s, &former, &labels)) {

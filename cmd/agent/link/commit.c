@@ -1,11 +1,14 @@
 /* The configuration: changes are collected until a commit, which is applied and acknowledged, or
- * refused. The agent never goes back to an older revision of its epoch, nor to an earlier epoch. */
+ * refused. The agent goes back to older rules only if the server says that an administrator has
+ * agreed. */
 #include <stdio.h>
 
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/certs/revoked_hosts.h"
+#include "cmd/agent/link/kept_rules.h"
 #include "cmd/agent/link/session.h"
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/reserve.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/resource_sum.h"
@@ -14,6 +17,8 @@
 #include "mesh/format/json.h"
 #include "mesh/os/log.h"
 #include "proxy/proxy.h"
+
+#define HOSTS_RETURN_MS (2 * BACKOFF_OUTAGE_MS) /* also those that the server has forgotten */
 
 static void find_sum(const struct resources *r, char out[RESOURCE_SUM_HEX])
 {
@@ -49,6 +54,7 @@ void commit_write_state(const struct link *l, struct json_writer *w)
     json_cstr(w, "epoch", a->epoch ? a->epoch : "");
     json_uint(w, "revision", a->revision);
     json_str_if(w, "stamp", l->stamp.text);
+    json_str_if(w, "left", l->stamp.left);
     json_uint(w, "storeSeq", stamp_store_seq(&l->stamp, str_from(a->epoch)));
     find_sum(&a->held, sum);
     json_cstr(w, "sum", sum);
@@ -62,17 +68,19 @@ static bool is_same_epoch(const struct link *l)
     return l->agent->epoch && str_eq(str_from(l->epoch), str_from(l->agent->epoch));
 }
 
-/* Refuse every commit of this session: a later revision of that server lacks the same changes. */
+/* Take no rules in this session: a later revision of that server may lack the same changes. */
 static void mark_diverged(struct link *l)
 {
     if (l->uplink.is_diverged)
         return;
     l->uplink.is_diverged = true;
-    log_error("the server's database is older than this agent's state, keeping revision %llu",
-              (unsigned long long)l->agent->revision);
+    log_warn("the server may be behind its hosts, keeping revision %llu",
+             (unsigned long long)l->agent->revision);
     agent_notify(l->agent, AGENT_STATUS_CHANGED);
-    if (l->learned.are_several) /* another may be current */
+    if (!l->hold.is_on && l->server_count > 1) /* another may be current */
         timer_in(&l->retry, backoff_next_ms(&l->backoff));
+    if (coverage_is_pending(l->agent->coverage)) /* callers must not be sent to those services */
+        link_register(l);
 }
 
 /* 0 from a server that is the only one. */
@@ -91,7 +99,7 @@ static uint64_t own_store_seq(const struct link *l)
 /* Health, ejections and the like change no revision, so revisions alone do not show this. */
 static bool is_behind(const struct link *l, const struct node *commit)
 {
-    return store_seq_of(commit) && store_seq_of(commit) < own_store_seq(l);
+    return !l->hold.is_agreed && store_seq_of(commit) && store_seq_of(commit) < own_store_seq(l);
 }
 
 struct dropping {
@@ -122,14 +130,16 @@ static void reset_pending(struct link *l, const struct node *welcome)
 
 void commit_on_welcome(struct link *l, const struct node *msg)
 {
-    if (stamp_is_retired_epoch(&l->stamp, node_text(msg, "epoch"))) {
-        link_fail(l, "this server has the state from before a restore or recovery: stop it, or "
-                     "to follow it, run weft join NEW-TOKEN --again --start here (or, for all "
-                     "hosts at once, weft backup and weft restore there)");
-        return;
-    }
+    l->hold = (struct link_hold){.is_on = node_is_true(msg, "held"),
+                                 .is_agreed = node_is_true(msg, "agreed")};
     mem_free(l->epoch);
     l->epoch = str_dup(node_text(msg, "epoch"));
+    if (!is_same_epoch(l) && !l->hold.is_agreed && !node_is_true(msg, "diverged") &&
+        stamp_is_retired_epoch(&l->stamp, str_from(l->epoch))) {
+        link_fail(l, "this server has the state from before a restore or recovery: stop it, or "
+                     "to follow it, run weft join NEW-TOKEN --again --start here");
+        return;
+    }
     (void)snprintf(l->server_name, sizeof(l->server_name), "%.*s",
                    STR_ARG(node_text(msg, "server")));
     if (node_is_true(msg, "reset"))
@@ -138,17 +148,16 @@ void commit_on_welcome(struct link *l, const struct node *msg)
     if (loop_now_ms(l->agent->loop) - l->uplink.down_ms >= UPLINK_OUTAGE_MS)
         l->uplink.back_ms = loop_now_ms(l->agent->loop);
     proxy_set_has_server(l->agent->proxy, true);
-    if (!node_is_true(msg, "reset")) /* else once we agree: not everything again and again */
+    if (!node_is_true(msg, "reset") || l->hold.is_on) /* else once we agree: not everything again and again */
         backoff_reset(&l->backoff);
     l->uplink.problem[0] = 0;
     log_info("server connected server=%s in_sync=%d", l->server_name, !node_is_true(msg, "reset"));
-    if (node_is_true(msg, "diverged") && is_same_epoch(l))
+    if (node_is_true(msg, "diverged"))
         mark_diverged(l);
     else if (node_get(msg, STR("stamp")) && !is_behind(l, msg))
         stamp_set_with_seq(&l->stamp, node_text(msg, "stamp"), str_from(l->epoch),
                            store_seq_of(msg));
-    if (!node_is_true(msg, "reset") && !l->uplink.is_diverged &&
-        coverage_confirm(l->agent->coverage))
+    if (!node_is_true(msg, "reset") && coverage_confirm(l->agent->coverage))
         agent_notify(l->agent, AGENT_REFUSALS_CHANGED);
     certs_request_missing(l->options.certs);
 }
@@ -208,10 +217,11 @@ static bool is_complete(const struct link *l, const struct node *commit)
     return str_eq(node_text(commit, "sum"), str_from(sum));
 }
 
-/* A server that has deleted the revision sends no "diverged", so the numbers are compared too. */
+/* A server without contact to etcd sends no "diverged", so the numbers are compared too. */
 static bool is_rollback(const struct link *l, uint64_t revision)
 {
-    return is_same_epoch(l) && (l->uplink.is_diverged || revision < l->agent->revision);
+    return l->uplink.is_diverged ||
+           (is_same_epoch(l) && !l->hold.is_agreed && revision < l->agent->revision);
 }
 
 static void refuse_rollback(struct link *l, uint64_t seq, uint64_t revision)
@@ -229,6 +239,80 @@ static void refuse_rollback(struct link *l, uint64_t seq, uint64_t revision)
     json_end(&w);
     json_end(&w);
     link_end_message(l, &w);
+}
+
+/* ---- while the server holds back its rules ---- */
+
+static void report_kept(struct link *l)
+{
+    struct buf b;
+    struct json_writer w = link_begin_message(&b, MESSAGE_KEPT);
+    const uint64_t digest = kept_rules_write(&l->agent->held, &l->pending, &w);
+
+    if (l->hold.has_reported && digest == l->hold.digest) {
+        buf_done(&b);
+        return;
+    }
+    l->hold.has_reported = true;
+    l->hold.digest = digest;
+    link_end_message(l, &w);
+}
+
+/* The rules of a service that the host has begun to call come from the reserve. */
+static void add_subscriptions(const struct agent_state *a, struct resources *to)
+{
+    const struct map_entry *e;
+    struct map keys = {0};
+    struct arena scratch;
+
+    arena_init(&scratch);
+    for (size_t i = 0; (e = map_each(&a->subscriptions, &i));) {
+        if (!map_get(&to->by_key, arena_printf(&scratch, "endpoints/%.*s", STR_ARG(e->key))))
+            map_put(&keys, e->key, &keys);
+    }
+    if (keys.count > 0)
+        reserve_add(a->reserve, &keys, to);
+    map_done(&keys);
+    arena_done(&scratch);
+}
+
+static int take_instances(struct link *l, struct findings *f)
+{
+    struct agent_state *a = l->agent;
+    const bool is_early = loop_wall_ms(a->loop) - l->since_ms < HOSTS_RETURN_MS;
+    struct resources next;
+
+    resources_init(&next);
+    resources_copy(&next, &a->held);
+    add_subscriptions(a, &next);
+    l->hold.awaits_hosts = kept_rules_take_instances(&l->pending, is_early, &next);
+    resources_pack(&next, str_from(a->member.domain));
+    if (l->options.commit(a->owner, &next, str_from(l->epoch), a->revision, f) == 0)
+        return 0;
+    resources_done(&next);
+    return -1;
+}
+
+static void take_instances_again(struct link *l)
+{
+    struct findings ignored; /* the endpoints stay as they are */
+    struct arena a;
+
+    arena_init(&a);
+    findings_init(&ignored, &a);
+    (void)take_instances(l, &ignored);
+    arena_done(&a);
+}
+
+/* ---- commits ---- */
+
+static void acknowledge(struct link *l, uint64_t seq, uint64_t revision)
+{
+    l->ack.is_due = true;
+    l->ack.seq = seq;
+    l->ack.revision = revision;
+    if (l->options.is_in_force(l->agent->owner))
+        link_acknowledge(l);
 }
 
 void commit_on_commit(struct link *l, const struct node *msg)
@@ -249,8 +333,15 @@ void commit_on_commit(struct link *l, const struct node *msg)
         link_fail(l, "the server and this agent do not agree on what was sent; asking again");
     } else if (is_behind(l, msg)) {
         link_fail(l, "the server has older state than this host; trying another");
+    } else if (l->hold.is_on && is_same_epoch(l)) {
+        if (take_instances(l, &f))
+            answer_commit(l, seq, revision, &f);
+        else
+            acknowledge(l, seq, revision);
+        report_kept(l);
     } else if (is_rollback(l, revision)) {
         refuse_rollback(l, seq, revision);
+        report_kept(l);
     } else {
         struct str former = is_same_epoch(l) ? STR_NONE : arena_str(&a, str_from(l->agent->epoch));
 
@@ -272,11 +363,8 @@ void commit_on_commit(struct link *l, const struct node *msg)
                 stamp_retire_epoch(&l->stamp, former);
             stamp_set_with_seq(&l->stamp, node_text(msg, "stamp"), str_from(l->epoch),
                                store_seq_of(msg));
-            l->ack.is_due = true;
-            l->ack.seq = seq;
-            l->ack.revision = revision;
-            if (l->options.is_in_force(l->agent->owner))
-                link_acknowledge(l);
+            l->hold.is_agreed = false;
+            acknowledge(l, seq, revision);
         }
     }
     arena_done(&a);
@@ -293,6 +381,8 @@ void commit_on_pong(struct link *l, const struct node *msg)
     uint64_t revision;
 
     stamp_retry(&l->stamp);
+    if (l->hold.awaits_hosts && !l->withdrawn)
+        take_instances_again(l);
     if (!str_uint(node_text(msg, "revision"), 0, UINT64_MAX, &revision) || !is_same_epoch(l) ||
         is_rollback(l, revision))
         return;

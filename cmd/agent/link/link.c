@@ -68,6 +68,7 @@ static void close_session(struct link *l)
         io_close(&l->io);
         bytes_done(&l->in);
         l->up = l->uplink.is_up = l->uplink.is_diverged = l->ack.is_due = false;
+        l->hold = (struct link_hold){0};
         proxy_set_has_server(l->agent->proxy, false);
         l->since_ms = loop_wall_ms(l->agent->loop);
         l->uplink.down_ms = loop_now_ms(l->agent->loop);

@@ -43,6 +43,15 @@ struct server {
     struct lookup *lookup; /* under way */
 };
 
+/* What the welcome of this session has said about older rules. */
+struct link_hold {
+    bool is_on;        /* the server holds back its rules, and the agent takes only instances */
+    bool is_agreed;    /* the next commit may go back */
+    bool awaits_hosts; /* instances were left out, because their hosts may be about to connect */
+    bool has_reported;
+    uint64_t digest; /* of the last message `kept` */
+};
+
 struct link {
     struct agent_state *agent;
     struct link_options options;
@@ -78,6 +87,7 @@ struct link {
     struct resources pending;            /* held plus changes since the last commit */
     char *epoch;                         /* of the server */
     struct stamp stamp;
+    struct link_hold hold;
     struct backoff backoff;
     int64_t since_ms;
     struct member_report members_reported;

@@ -245,12 +245,9 @@ static void check_server(const struct agent_parts *a, struct problems *p)
 {
     if (a->state->uplink && a->state->uplink->is_diverged)
         problems_add(p, PROBLEM_SERVER_DIVERGED,
-                     "the server's database is older than this host's state, so the host keeps "
-                     "revision %llu and gets no updates: put the newer database back, or apply "
-                     "the lost documents again and then run weft backup and weft restore on the "
-                     "server; with several servers, stop weft-server and weft-etcd on all, and run "
-                     "weft server recover on one instead",
-                     (unsigned long long)a->state->revision);
+                     "the server is or may be behind its hosts, so this one %s: apply the missing "
+                     "documents, or give them up with weft agree",
+                     a->state->snapshot ? "keeps its rules" : "gets no rules");
 }
 
 static bool is_of_this_host(const struct agent_parts *a, const struct addr *at)

@@ -3,6 +3,7 @@
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/transition_plan.h"
+#include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
@@ -464,7 +465,7 @@ bool coverage_needs_session(const struct coverage *c)
 
 bool coverage_confirm(struct coverage *c)
 {
-    if (c->is_confirmed)
+    if (c->is_confirmed || (c->agent->uplink && c->agent->uplink->is_diverged))
         return false;
     c->is_confirmed = true;
     c->is_server_away = false;

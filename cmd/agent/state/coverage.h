@@ -82,7 +82,8 @@ void coverage_on_register(struct coverage *c);
 bool coverage_needs_session(const struct coverage *c);
 
 /* The agent has, or is about to commit, the configuration of this session. Returns true if the
- * status of a service may have changed. coverage_revert undoes that, after a commit has failed. */
+ * status of a service may have changed, which it does not while the agent keeps its own rules.
+ * coverage_revert undoes that, after a commit has failed. */
 bool coverage_confirm(struct coverage *c);
 void coverage_revert(struct coverage *c);
 

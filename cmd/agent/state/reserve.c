@@ -177,7 +177,8 @@ void reserve_handle(struct reserve *r, const struct node *msg)
 
 /* ---- borrowing ---- */
 
-static bool borrow_line(struct reserve *r, struct str key, struct str json)
+/* Resources that `to` has stay as they are. */
+static bool read_line(struct str json, struct resources *to)
 {
     struct node *resources;
     struct arena arena;
@@ -189,41 +190,57 @@ static bool borrow_line(struct reserve *r, struct str key, struct str json)
     buf_init(&text, LIMIT_RESOURCE_BYTES);
     is_good = json_read(json, &arena, &resources, &err) == 0 && resources->kind == NODE_MAP;
     for (const struct node *n = is_good ? resources->first : NULL; n; n = n->next) {
+        if (map_get(&to->by_key, n->key))
+            continue;
         buf_clear(&text);
         json_write(n, 0, &text);
-        resources_put(&r->borrowed, n->key, buf_str(&text));
-    }
-    if (is_good) {
-        map_put(&r->lent, key, r);
-        log_info("no server answers, using the rules in the reserve service=%.*s", STR_ARG(key));
+        resources_put(to, n->key, buf_str(&text));
     }
     buf_done(&text);
     arena_done(&arena);
     return is_good;
 }
 
-/* Borrow the services in `keys`. Returns true if any was found. */
-static bool borrow_from(struct reserve *r, struct str lines, const struct map *keys)
-{
-    struct str line, key;
-    bool has_found = false;
-
-    /* The configuration of another epoch may have been taken back by a restore. */
-    if (!str_next(&lines, '\n', &line) || !str_eq(line, str_from(r->agent->epoch)))
-        return false;
-    while (str_next(&lines, '\n', &line)) {
-        if (str_cut(&line, ' ', &key) && map_get(keys, key))
-            has_found |= borrow_line(r, key, line);
-    }
-    return has_found;
-}
-
-static bool borrow(struct reserve *r, const struct map *keys)
+/* Add the resources of the services in `keys`, and put the keys of those that were found into
+ * `found`. */
+static void read_services(const struct reserve *r, const struct map *keys, struct resources *to,
+                          struct map *found)
 {
     struct buf text;
-    bool has_found = borrow_from(r, read_newest(r, &text), keys);
+    struct str lines = read_newest(r, &text), line, key;
+    /* The configuration of another epoch may have been taken back by a restore. */
+    const bool is_current = str_next(&lines, '\n', &line) && str_eq(line, str_from(r->agent->epoch));
 
+    while (is_current && str_next(&lines, '\n', &line)) {
+        if (str_cut(&line, ' ', &key) && map_get(keys, key) && read_line(line, to))
+            map_put(found, key, found);
+    }
     buf_done(&text);
+}
+
+void reserve_add(const struct reserve *r, const struct map *keys, struct resources *to)
+{
+    struct map found = {0};
+
+    if (r)
+        read_services(r, keys, to, &found);
+    map_done(&found);
+}
+
+/* Returns true if any service was found. */
+static bool borrow(struct reserve *r, const struct map *keys)
+{
+    const struct map_entry *e;
+    struct map found = {0};
+    bool has_found;
+
+    read_services(r, keys, &r->borrowed, &found);
+    for (size_t i = 0; (e = map_each(&found, &i));) {
+        map_put(&r->lent, e->key, r);
+        log_info("no server answers, using the rules in the reserve service=%.*s", STR_ARG(e->key));
+    }
+    has_found = found.count > 0;
+    map_done(&found);
     return has_found;
 }
 

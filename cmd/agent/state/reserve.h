@@ -38,3 +38,5 @@ bool reserve_complete(const struct reserve *r, const struct resources *held, str
 void reserve_end_fallback(struct reserve *r);
 /* Write the keys of the services whose rules are borrowed. */
 void reserve_json(const struct reserve *r, struct json_writer *w, const char *name);
+/* Add to `to` what it lacks of the resources of the services in the set `keys`. */
+void reserve_add(const struct reserve *r, const struct map *keys, struct resources *to);

@@ -11,7 +11,7 @@
 
 struct uplink {
     bool is_up;           /* a server has answered the hello */
-    bool is_diverged;     /* that server lacks the revision in force, and its commits are refused */
+    bool is_diverged;     /* that server may be behind its hosts, and the agent takes no rules of it */
     int64_t down_ms;      /* loop time since which there has been no session */
     int64_t back_ms;      /* loop time at which the last outage has ended, or 0 */
     char problem[256];    /* why the session is down; "" while nothing has failed */

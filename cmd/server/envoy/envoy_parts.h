@@ -117,6 +117,12 @@ struct envoy_poll_report {
 void envoy_note_poll(struct envoy *e, enum xds_type type, struct str name,
                      const struct envoy_poll_report *report);
 
+/* ---- envoy_hold.c ---- */
+
+unsigned envoy_held_types(const struct envoy *e); /* of which it gets nothing now, as bits */
+/* Must Envoy keep what it has under this name? */
+bool envoy_is_held(const struct envoy *e, enum xds_type type, struct str name);
+
 /* ---- envoy_status.c ---- */
 
 /* The first port that Envoy cannot bind according to a rejection, or 0. */

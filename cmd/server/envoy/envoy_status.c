@@ -164,6 +164,11 @@ void envoy_json(const struct envoy *e, struct json_writer *w)
     char at[ADDR_TEXT_MAX];
 
     json_cstr(w, "version", "envoy");
+    if (hold_is_on(s) || hold_is_starting(s)) {
+        is_synced = false;
+        has = 0;
+        rejection = str_from(hold_refusal(s));
+    }
     json_uint(w, "revision", is_synced ? wanted : has);
     json_uint(w, "wanted", wanted);
     json_bool(w, "inSync", is_synced);

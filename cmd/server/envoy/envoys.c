@@ -260,7 +260,7 @@ static void reconfigure(struct envoy *e)
     schedule_drains(e, &config);
     e->is_changed |= !e->has_config || !envoy_config_same(&e->config, &config);
     e->has_config = true;
-    xds_server_hold(e->streams, false);
+    xds_server_hold(e->streams, envoy_held_types(e));
     task_wake(&e->task, NOTE_POLLS);
     envoy_config_done(&e->config);
     e->config = config;
@@ -303,12 +303,18 @@ static void on_poll_gone(struct serve_request *r)
     mem_free(poll);
 }
 
+/* A server that has just started learns within seconds whether it is behind. */
+static bool delays_polls(const struct envoy *e)
+{
+    return e->is_preparing || hold_is_starting(e->server);
+}
+
 bool envoy_defer_poll(struct envoy *e, struct serve_request *r,
                       void (*again)(struct serve_request *r))
 {
     struct deferred_poll *poll;
 
-    if (!e->is_preparing)
+    if (!delays_polls(e))
         return false;
     poll = MEM_NEW(struct deferred_poll);
     *poll = (struct deferred_poll){.request = r, .again = again};
@@ -321,7 +327,7 @@ bool envoy_defer_poll(struct envoy *e, struct serve_request *r,
 /* With `err`, they are refused. */
 static void resume_polls(struct envoy *e, const struct err *err)
 {
-    while (!list_is_empty(&e->polls) && (err || !e->is_preparing)) {
+    while (!list_is_empty(&e->polls) && (err || !delays_polls(e))) {
         struct deferred_poll *first = CONTAINER(e->polls.next, struct deferred_poll, link);
         const struct deferred_poll poll = *first;
 
@@ -398,7 +404,7 @@ static int handle_request(struct envoy *e, struct str metadata, struct envoy_sou
     if (!is_same_source) {
         e->failure.code = ERR_NONE;
         drop_config(e);
-        xds_server_hold(e->streams, true);
+        xds_server_hold(e->streams, BIT(XDS_TYPES) - 1);
     }
     reconfigure(e);
     if (e->failure.code && !is_same_source) { /* there is none that it could read */
@@ -476,6 +482,8 @@ static enum xds_found find_resource(void *arg, const struct xds_peer *who, enum 
     const struct envoy_offer *o = map_get(&e->rollout.offers[type], name);
 
     (void)who; /* it is this host */
+    if (envoy_is_held(e, type, name))
+        return XDS_PENDING;
     if (!o)
         return XDS_MISSING;
     buf_add(out, buf_str(&o->text));
@@ -677,6 +685,20 @@ void envoys_disconnect(struct envoys *all, const char *why)
         forget(e->value, why);
 }
 
+static void on_hold(void *arg)
+{
+    const struct envoys *all = arg;
+    const struct map_entry *one;
+
+    for (size_t i = 0; (one = map_each(&all->by_host, &i));) {
+        struct envoy *e = one->value;
+
+        xds_server_hold(e->streams, envoy_held_types(e));
+        xds_server_invalidate(e->streams);
+        task_wake(&e->task, NOTE_POLLS);
+    }
+}
+
 static void on_regranted(void *arg, struct str host_id)
 {
     const struct envoys *all = arg;
@@ -736,7 +758,7 @@ static bool awaits_envoy(void *arg, uint64_t publication, struct str *late)
         const struct envoy *e = one->value;
         const struct registry_host *h = registry_host(all->server->registry, e->host_id);
 
-        if (!h || !e->is_connected || e->source.api == ENVOY_FILES ||
+        if (!h || !e->is_connected || e->source.api == ENVOY_FILES || hold_is_on(all->server) ||
             has_publication(e, publication))
             continue;
         *late = h->name;
@@ -778,6 +800,7 @@ struct envoys *envoys_new(struct server_state *s, struct err *err)
     s->host_hooks = (struct host_hooks){.on_evicted = on_evicted,
                                         .on_regranted = on_regranted,
                                         .on_certified = on_certified,
+                                        .on_hold = on_hold,
                                         .has_envoy = has_envoy,
                                         .awaits_envoy = awaits_envoy,
                                         .arg = all};

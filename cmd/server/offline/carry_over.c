@@ -108,6 +108,7 @@ int carry_over(const struct carry_over_paths *paths, bool has_authority, struct 
                                        .message = STR("ejected after the backup was made")};
     struct store *s = store_open(paths->restored, err), *old;
     char copy[4096], path[4200];
+    bool are_known;
     int rc;
 
     if (!s)
@@ -116,9 +117,12 @@ int carry_over(const struct carry_over_paths *paths, bool has_authority, struct 
     old = open_copy(paths->before, copy);
     if (is_same_mesh(s, old))
         read_root(old, paths->ca_dir, &out->root);
+    are_known = is_same_mesh(s, old) && lost_revisions_are_known(s, old);
     rc = ledger_carry_over(s, old, &audit, &out->ledger, err);
     if (rc == 0)
         rc = later_documents_keep(s, old, audit.now_ms, a, &out->documents, err);
+    if (rc == 0)
+        rc = lost_revisions_note(s, are_known ? old : NULL, audit.now_ms, a, &out->revisions, err);
     if (rc == 0 && !has_authority)
         rc = keep_authority(s, old, paths->ca_dir, &out->keeps_authority, err);
     if (rc == 0 && is_same_mesh(s, old))

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "cmd/server/offline/later_documents.h"
+#include "cmd/server/offline/lost_revisions.h"
 #include "pki/cert.h"
 #include "store/records/ledger.h"
 
@@ -20,6 +21,7 @@ struct carry_over_paths {
 struct carried {
     struct ledger_carried ledger;
     struct later_documents documents;
+    struct lost_revisions revisions;
     bool keeps_authority;
     /* The root of the replaced database, if that is of the same mesh; else all zero. */
     struct cert_info root;

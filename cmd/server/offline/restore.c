@@ -319,6 +319,21 @@ static int keep_later_changes(struct restore *r, struct err *err)
     return carry_over(&paths, r->has_authority, &r->arena, &r->carried, err);
 }
 
+static int check_openings(const struct restore *r, struct err *err)
+{
+    const struct document_names *openings = &r->carried.revisions.openings;
+
+    if (openings->count == 0 || args_has(r->args, "agree"))
+        return 0;
+    output_progress_clear();
+    for (size_t i = 0; i < openings->count; i++)
+        fprintf(stderr, "  with this backup, %.*s\n", STR_ARG(openings->items[i]));
+    return err_set(err, ERR_CONFLICT,
+                   "that may open access that was taken away after the backup; nothing was "
+                   "changed. To let those callers in, add --agree. To undo one change, start the "
+                   "server and use weft rollback");
+}
+
 static int write_fresh(struct restore *r, struct err *err)
 {
     const char *ca_dir = server_path(&r->arena, r->has_authority ? r->fresh : r->state, SERVER_CA);
@@ -326,7 +341,7 @@ static int write_fresh(struct restore *r, struct err *err)
 
     if (file_mkdirs(r->fresh, 0700, err) || file_mkdirs(r->old, 0700, err) || check_alone(r, err) ||
         store_restore(r->image, server_path(&r->arena, r->fresh, SERVER_DATABASE), err) ||
-        keep_later_changes(r, err) || supersede_others(r, err))
+        keep_later_changes(r, err) || check_openings(r, err) || supersede_others(r, err))
         return -1;
     if (keep_root_key(r, err))
         return -1;
@@ -441,6 +456,7 @@ static void report_json(const struct restore *r)
 {
     const struct store_file *made = backup_find_file(&r->files, MADE);
     const struct later_documents *d = &r->carried.documents;
+    const struct lost_revisions *lost = &r->carried.revisions;
     struct output_object o;
     struct json_writer *w = output_begin(&o);
 
@@ -457,6 +473,9 @@ static void report_json(const struct restore *r)
     json_strs(w, "keptDocuments", d->kept.items, d->kept.count);
     json_strs(w, "uncheckedProviders", d->unchecked.items, d->unchecked.count);
     json_strs(w, "expiredCredentials", d->expired.items, d->expired.count);
+    json_uint(w, "undoneRevisions", lost->count);
+    json_strs(w, "openings", lost->openings.items, lost->openings.count);
+    json_bool(w, "awaitsHosts", lost->awaits_hosts);
     json_bool(w, "rootChanged", r->has_another_root);
     json_str_if(w, "replaced", str_from(r->kept));
     json_bool(w, "usedEtcd", r->used_etcd);
@@ -476,6 +495,17 @@ static void report_documents(const struct later_documents *d)
     for (size_t i = 0; i < d->expired.count; i++)
         printf("  expired   %.*s: store a valid certificate with weft credential create\n",
                STR_ARG(d->expired.items[i]));
+}
+
+static void report_revisions(const struct lost_revisions *lost)
+{
+    if (lost->awaits_hosts)
+        puts("  rules     hosts keep theirs; weft status will say whether the backup lacks any");
+    if (lost->count > 0)
+        printf("  undone    %zu later revision(s): hosts get the rules of the backup\n",
+               lost->count);
+    for (size_t i = 0; i < lost->openings.count; i++)
+        printf("  agreed    %.*s\n", STR_ARG(lost->openings.items[i]));
 }
 
 static void report_lost_hosts(const struct ledger_carried *c)
@@ -532,8 +562,7 @@ static void report(const struct restore *r)
     if (r->carried.ledger.revoked_operators)
         printf("  revoked   %zu operator credential(s), whose state is unknown: make new ones\n",
                r->carried.ledger.revoked_operators);
-    puts("  rules     STRICT mode, policies, routes and sites are those of the backup. Apply\n"
-         "            later ones again: until then, their services may be open or unreachable");
+    report_revisions(&r->carried.revisions);
     report_documents(&r->carried.documents);
     if (r->has_another_root)
         printf(
@@ -582,11 +611,12 @@ int server_restore(const struct args *args)
     output_progress_clear();
     if (rc == 0) {
         const struct store_file *made = backup_find_file(&r.files, MADE);
+        const char *agreed = r.carried.revisions.openings.count ? ", with --agree" : "";
 
         command_audit(&r.settings, r.state, "restore",
                       str_from(is_piped ? r.source : init_make_absolute(r.source, &r.arena)),
-                      made ? arena_printf(&r.arena, "backup of %.*s", STR_ARG(made->data))
-                           : STR_NONE);
+                      made ? arena_printf(&r.arena, "backup of %.*s%s", STR_ARG(made->data), agreed)
+                           : str_sub(str_from(agreed), 2, SIZE_MAX));
         (output_is_json(args) ? report_json : report)(&r);
     }
     store_image_close(r.image);

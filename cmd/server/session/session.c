@@ -114,6 +114,7 @@ void session_close(struct session *x, const char *why)
     list_remove(&x->refused);
     session_cancel_reserve(x);
     session_drop_unstored(x);
+    host_report_done(x);
     store_wait_cancel(&x->barrier);
     problem_clear(&x->subscription_problem);
     view_reader_drop(&s->sessions->readers, &x->reader);
@@ -149,7 +150,7 @@ struct sessions *sessions_new(struct server_state *s, struct err *err)
     contests_init(&all->contests, s);
     propagation_init(&all->propagation, s);
     reserves_init(&all->reserves, s);
-    if (session_news_init(&all->news, s, err) == 0)
+    if (session_news_init(&all->news, s, err) == 0 && hold_init(&all->hold, s, err) == 0)
         return all;
     sessions_free(all);
     return NULL;
@@ -167,11 +168,13 @@ void sessions_free(struct sessions *all)
     if (!all)
         return;
     contests_done(&all->contests);
+    hold_done(&all->hold);
     session_news_done(&all->news);
     propagation_done(&all->propagation);
     reserves_done(&all->reserves);
     list_remove(&all->listener.link);
     timer_stop(&all->push_timer);
+    timer_stop(&all->stamp_timer);
     task_forget(&all->push_task);
     multimap_done(&all->readers);
     map_done(&all->by_host);
@@ -322,6 +325,7 @@ void session_admit(struct server_state *s, struct serve_request *r, struct str h
     x->network = str_dup(STR_NONE);
     x->connected_ms = x->seen_ms = loop_wall_ms(s->loop);
     held_init(&x->held);
+    host_report_init(&x->report);
     list_init(&x->waiting);
     list_init(&x->refused);
     list_init(&x->reserve_request);

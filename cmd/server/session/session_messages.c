@@ -286,6 +286,9 @@ static void dispatch(struct session *x, const struct message *m)
     case MESSAGE_NACK:
         session_handle_ack(x, m->root, m->type == MESSAGE_ACK);
         break;
+    case MESSAGE_KEPT:
+        hold_take_kept(x, m->root);
+        break;
     case MESSAGE_PROBLEMS:
         handle_problems(x, m->root);
         break;

@@ -3,6 +3,7 @@
  * Flow:      session.c opens, reads and closes a session. session_messages.c handles the agent's
  *            messages, and session_services.c its registrations. session_push.c sends its view.
  *            session_status.c describes it to the API. session_follow.c watches the store.
+ *            The files named hold decide whether hosts get rules at all (hold.h).
  * Ownership: session.c creates and frees a session. After session_close() it stays valid until the
  *            end of the turn, with `closed` set.
  */
@@ -12,11 +13,14 @@
 #include "cmd/server/publish/held.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/publish/registration.h"
+#include "cmd/server/session/hold.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/multimap.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/os/problems.h"
 #include "proxy/rpc/serve.h"
+#include "store/records/hold_rows.h"
+#include "store/records/revision.h"
 #include "store/store.h"
 
 enum {
@@ -81,6 +85,61 @@ struct propagation {
     bool is_asked; /* a session waits for the next round */
 };
 
+#define DIGEST_TEXT 17u /* bytes of a digest of documents, with its NUL */
+
+/* The stamp that was made last, and the digest of the head: session_stamp.c. */
+struct stamps {
+    char text[192]; /* empty: none */
+    uint64_t revision;
+    int64_t agreed_ms;
+    struct {
+        int64_t revision;
+        char text[DIGEST_TEXT]; /* empty: none */
+    } digests[2];               /* the newer one first */
+};
+
+/* Sessions whose documents wait to be compared: hold_reports.c. */
+struct hold_reports {
+    struct server_state *server;
+    struct task task;
+    struct timer timer, retry_timer;
+    struct peer_route route;
+    struct list_node waiting;
+    hold_examine_fn *examine;
+};
+
+/* What one session tells the writer: hold_reports.c. */
+struct host_report {
+    struct hold_row row; /* its revision is -1 if the host has no stamp */
+    char digest[DIGEST_TEXT];
+    struct arena findings; /* of the lists in `row` */
+    struct str kept;       /* the items of the last message `kept`; owned */
+    struct list_node waiting;
+    struct peer_call *call;
+    bool is_unstored, has_failed;
+    bool has_moved; /* as HOLD_MOVED, whatever the reason in `row` */
+};
+
+/* hold.c */
+struct hold {
+    struct server_state *server;
+    struct task task;
+    struct timer timer, start_timer;
+    struct job job;
+    struct store_watch *watch;
+    struct publish_listener listener;
+    struct hold_reports reports;
+    struct arena arena; /* of the next two */
+    struct hold_agreement agreement;
+    struct hold_row *rows;
+    size_t row_count;
+    int64_t next_ms;      /* before which the rows are not read again */
+    int64_t start_end_ms; /* 0: the hosts have connected since the start */
+    uint64_t start_revision;
+    struct problem *problems[3];
+    bool is_on, is_behind;
+};
+
 struct sessions {
     struct session *first;
     struct map by_host;       /* host id -> struct session * */
@@ -103,10 +162,11 @@ struct sessions {
     struct contests contests;
     struct propagation propagation;
     uint64_t publication; /* counts them */
-    struct {
-        uint64_t revision;
-        int64_t at_ms;
-    } stamp;               /* the commit time that was looked up last */
+    struct stamps stamps;
+    struct hold hold;
+    struct timer stamp_timer; /* until all agents are told of a new revision */
+    int64_t stamped_ms;
+    uint64_t stamped_revision;
     int64_t published_seq; /* the views have everything of the store up to here */
 };
 
@@ -162,8 +222,10 @@ struct session {
         char *epoch, *sum, *sketch; /* NULL once the welcome is sent */
         uint64_t revision;
         int64_t store_seq; /* 0: the agent does not say */
-        bool is_diverged;  /* the database lacks that revision */
     } hello;               /* the state that the agent reported */
+    struct host_report report;
+    bool is_held;   /* it was welcomed during a hold */
+    bool has_rules; /* of its own, at the welcome */
     bool wants_listings;
     bool has_hybrid_group;
     bool is_present; /* presence.h has been told */
@@ -259,10 +321,36 @@ void session_write_stamp(const struct session *x, uint64_t revision, struct json
 void session_write_store_seq(const struct session *x, struct json_writer *w);
 /* Might the view of this server, which differs from the agent's, be the older of the two? */
 bool session_may_be_behind(const struct session *x);
-/* Find out whether the agent has a revision of this epoch that the database lacks. Fails if the
- * history cannot be read. */
-int session_check_history(const struct server_state *s, const struct node *hello, bool *is_diverged,
-                          struct err *err) MUST_USE;
+/* Fill in x->report.row, which says whether the agent has rules that the database lacks. Fails if
+ * the history cannot be read. */
+int session_check_history(struct session *x, const struct node *hello, struct err *err) MUST_USE;
+/* The digest of all documents of the head. */
+struct str session_head_digest(const struct server_state *s);
+
+/* ---- hold.c ---- */
+
+int hold_init(struct hold *h, struct server_state *s, struct err *err) MUST_USE;
+void hold_done(struct hold *h); /* also of one that is all zero */
+/* Is this row a reason for the hold? */
+bool hold_counts(const struct hold *h, const struct hold_row *row);
+/* Begin the hold if the row counts, without waiting for the writer. */
+void hold_note_claim(struct hold *h, const struct hold_row *row);
+void hold_refresh_soon(struct hold *h);
+/* The session gets SESSION_PUSH when this may have changed. */
+bool hold_delays_welcome(const struct session *x);
+
+/* ---- hold_reports.c ---- */
+
+void hold_reports_init(struct hold_reports *all, struct server_state *s);
+void hold_reports_done(struct hold_reports *all);
+void host_report_init(struct host_report *r);
+void host_report_done(struct session *x);
+void hold_report_hello(struct session *x); /* after session_check_history */
+void hold_take_kept(struct session *x, const struct node *msg);
+
+/* ---- hold_status.c ---- */
+
+void hold_update_problems(struct hold *h);
 
 /* ---- session_push.c ---- */
 

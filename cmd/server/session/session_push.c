@@ -4,8 +4,8 @@
  * which takes effect at the commit that follows. One push is in progress at a time, so a slow agent
  * gets the latest state instead of every intermediate one.
  *
- * A change that does not affect a view causes no message. The agent learns the new revision from
- * the response to its next ping.
+ * A change that does not affect a view causes only a pong with the new revision, at most one in
+ * STAMP_MS. So every agent can tell a restored server that it lacks that revision.
  *
  * Every agent learns of every new service, which would make the pushes grow with the square of the
  * hosts that join. These announcements therefore keep to a rate, and wait in a queue of their own.
@@ -30,9 +30,13 @@
 #define ANNOUNCEMENT_US 500
 #define SAVED_US        ((int64_t)LIMIT_HOSTS * ANNOUNCEMENT_US)
 
+#define STAMP_MS 1000
+
 #define CROWD_SERVICES 40u /* new ones within CROWD_MS */
 #define CROWD_MS       2000
 #define CROWD_SLOWDOWN 10
+
+enum { NOTE_PUSH = 1, NOTE_STAMP = 2 };
 
 struct viewer session_viewer(const struct session *x)
 {
@@ -67,8 +71,10 @@ static void send_commit(struct session *x, uint64_t revision)
     w = message_begin(&b, MESSAGE_COMMIT);
     json_uint(&w, "seq", ++x->seq_sent);
     json_uint(&w, "revision", revision);
-    session_write_stamp(x, revision, &w);
-    session_write_store_seq(x, &w);
+    if (!x->is_held) {
+        session_write_stamp(x, revision, &w);
+        session_write_store_seq(x, &w);
+    }
     json_cstr(&w, "sum", held_sum(&x->held));
     json_end(&w);
     session_send(x, &b);
@@ -118,6 +124,22 @@ static bool reconcile(const struct session *x, struct json_writer *welcome, stru
     return true;
 }
 
+/* During a hold, an agent with rules gets the view for its endpoints, and to compare it. */
+static bool gets_view(const struct session *x)
+{
+    return !x->is_held || x->has_rules;
+}
+
+/* An agent takes no rules from a server that has `diverged` within its own epoch. */
+static void write_verdict(const struct session *x, struct json_writer *w)
+{
+    json_cstr(w, "epoch",
+              x->is_held && x->has_rules ? x->hello.epoch : store_epoch(x->server->store));
+    json_flag(w, "diverged", x->is_held);
+    json_flag(w, "held", x->is_held && !x->report.has_moved);
+    json_flag(w, "agreed", !x->is_held && x->report.row.reason != HOLD_NONE);
+}
+
 /* Send the welcome, which precedes all resources. */
 static void welcome(struct session *x)
 {
@@ -128,26 +150,26 @@ static void welcome(struct session *x)
     bool same, is_reconciled;
 
     make_view(x, &x->held);
-    if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
-        x->hello.is_diverged = false;
-    same = !x->hello.is_diverged && str_eq(str_from(x->hello.epoch), epoch) &&
+    x->is_held = hold_is_on(s);
+    x->has_rules = x->hello.epoch[0] != '\0';
+    same = !x->is_held && x->report.row.reason == HOLD_NONE &&
+           str_eq(str_from(x->hello.epoch), epoch) &&
            strcmp(x->hello.sum, held_sum(&x->held)) == 0;
-    if (!same && session_may_be_behind(x)) {
+    if (!same && x->report.row.reason == HOLD_NONE && session_may_be_behind(x)) {
         session_close(x, "this server may have older state than the agent");
         return;
     }
     buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
     w = message_begin(&b, MESSAGE_WELCOME);
-    json_str(&w, "epoch", epoch);
+    write_verdict(x, &w);
     json_cstr(&w, "server", s->name);
     message_write_features(&w);
     json_bool(&w, "reset", !same);
-    json_flag(&w, "diverged", x->hello.is_diverged);
     if (same) {
         session_write_stamp(x, publish_catalog(s->publish)->revision, &w);
         session_write_store_seq(x, &w);
     }
-    is_reconciled = !same && reconcile(x, &w, &lacking);
+    is_reconciled = !same && gets_view(x) && reconcile(x, &w, &lacking);
     json_end(&w);
     session_send(x, &b);
     session_send_name(x);
@@ -183,7 +205,7 @@ void session_push(struct session *x)
     struct held before;
 
     /* A push is in progress; its acknowledgement starts the next one. */
-    if (x->awaits_publish || x->seq_sent != x->seq_acked) {
+    if (x->awaits_publish || x->seq_sent != x->seq_acked || (is_first && hold_delays_welcome(x))) {
         x->dirty = true;
         return;
     }
@@ -194,6 +216,10 @@ void session_push(struct session *x)
     if (x->closed)
         return;
     session_send_withheld(x);
+    if (!gets_view(x)) {
+        x->publication_acked = UINT64_MAX; /* it calls nobody, so nobody waits for it */
+        return;
+    }
     before = x->held;
     make_view(x, &x->held);
     differs = held_send(&before, &x->held, &x->io);
@@ -213,7 +239,7 @@ void session_push(struct session *x)
 
 bool session_is_synced(const struct session *x)
 {
-    return x->said_hello && !x->dirty && list_is_empty(&x->waiting) &&
+    return x->said_hello && !x->is_held && !x->dirty && list_is_empty(&x->waiting) &&
            x->seq_sent == x->seq_acked && !x->nack;
 }
 
@@ -255,15 +281,13 @@ void session_welcome(struct session *x, const struct node *hello)
         x->hello.store_seq = 0;
     x->said_hello = true;
     session_set_present(x);
-    if (session_check_history(x->server, hello, &x->hello.is_diverged, &err)) {
+    if (session_check_history(x, hello, &err)) {
         session_close(x, err.text);
         return;
     }
-    if (x->hello.is_diverged)
-        log_error("the database lacks a revision that an agent has; it may be an older copy "
-                  "host=%s revision=%llu",
-                  x->host_name, (unsigned long long)x->hello.revision);
-    session_push(x);
+    hold_report_hello(x);
+    if (!x->closed)
+        session_push(x);
 }
 
 void session_handle_ack(struct session *x, const struct node *msg, bool good)
@@ -277,7 +301,7 @@ void session_handle_ack(struct session *x, const struct node *msg, bool good)
     mem_free(x->nack);
     x->nack = NULL;
     if (good) {
-        x->revision_acked = x->revision_sent;
+        x->revision_acked = x->is_held ? 0 : x->revision_sent;
         x->publication_acked = x->publication_sent;
         stats_acked(&x->server->stats, x->pushed_ms, loop_now_ms(x->server->loop));
     } else {
@@ -349,6 +373,33 @@ static void watch_for_crowd(struct sessions *all, const struct server_state *s)
     }
 }
 
+static void stamp_soon(struct sessions *all, const struct server_state *s)
+{
+    if (publish_catalog(s->publish)->revision != all->stamped_revision)
+        timer_set(&all->stamp_timer, MAX(all->stamped_ms + STAMP_MS, loop_now_ms(s->loop)));
+}
+
+/* A session that is busy with a push is told at the next turn of the timer. */
+static void stamp_all(struct sessions *all, const struct server_state *s)
+{
+    const uint64_t revision = publish_revision(s->publish);
+    bool is_complete = true;
+
+    for (struct session *x = NULL; (x = session_each(s, x));) {
+        if (x->is_held || x->nack || x->revision_sent == revision)
+            continue;
+        if (session_is_synced(x))
+            session_pong(x);
+        else
+            is_complete = false;
+    }
+    all->stamped_ms = loop_now_ms(s->loop);
+    if (is_complete)
+        all->stamped_revision = revision;
+    else
+        timer_in(&all->stamp_timer, STAMP_MS);
+}
+
 /* Queue a push for each affected session. A few run in each turn of the loop, so that the API stays
  * responsive. In a check, all sessions are queued, and those with an unexpected difference are
  * logged. */
@@ -367,7 +418,9 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
     }
     view_readers_each(&all->readers, touched, mark_affected);
     view_readers_each_announced(&all->readers, touched, mark_announced);
-    task_wake(&all->push_task, 1);
+    task_wake(&all->push_task, NOTE_PUSH);
+    if (all->first)
+        stamp_soon(all, all->first->server);
 }
 
 static bool has_readers(void *arg)
@@ -400,7 +453,8 @@ static void push_some(struct task *t, unsigned notes)
     struct sessions *all = CONTAINER(t, struct sessions, push_task);
     struct session *x = NULL;
 
-    (void)notes;
+    if ((notes & NOTE_STAMP) && all->first)
+        stamp_all(all, all->first->server);
     for (unsigned i = 0; i < PUSHES_AT_ONCE && (x = next_to_push(all)); i++) {
         list_remove(&x->waiting);
         x->is_announcing = false;
@@ -418,7 +472,8 @@ void sessions_init_pushes(struct sessions *all, struct server_state *s)
     list_init(&all->announcing);
     all->announced_us = loop_now_ms(s->loop) * 1000 - SAVED_US;
     task_init(&all->push_task, s->loop, push_some);
-    timer_init(&all->push_timer, &all->push_task, 1);
+    timer_init(&all->push_timer, &all->push_task, NOTE_PUSH);
+    timer_init(&all->stamp_timer, &all->push_task, NOTE_STAMP);
     all->listener = (struct publish_listener){
         .on_published = on_published, .has_readers = has_readers, .arg = all};
     publish_listen(s->publish, &all->listener);

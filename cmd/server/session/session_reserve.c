@@ -161,7 +161,7 @@ void session_request_reserve(struct session *x, const struct node *msg)
 {
     struct reserves *all = &x->server->sessions->reserves;
 
-    if (!list_is_empty(&x->reserve_request) || all->sending == x)
+    if (x->is_held || x->hello.epoch || !list_is_empty(&x->reserve_request) || all->sending == x)
         return;
     str_free(x->reserve_sketch);
     x->reserve_sketch = str_copy(str_sub(node_text(msg, "sketch"), 0, SKETCH_BYTES));

@@ -1,46 +1,135 @@
 /* Stamps, which identify a revision where its number does not.
  *
- * A database that is replaced by an older copy keeps its epoch, and uses the numbers of the lost
- * revisions again. A stamp is "EPOCH/REVISION/TIME", with the time of the commit in milliseconds.
- * An agent stores the last one that it received, and presents it in the hello. */
-#include "cmd/server/session/session_parts.h"
-#include "mesh/os/log.h"
-#include "store/records/revision.h"
-#include "store/store.h"
+ * A server that has gone back uses the numbers of the lost revisions again. A stamp is
+ *
+ *     EPOCH/REVISION/TIME/AGREED/DIGEST/SIGNATURE
+ *
+ * with the times in milliseconds of the commit and of the last agreement to older rules, and a
+ * digest of all documents. An agent stores the last one that it received, and presents it in the
+ * hello. A stamp that ends after TIME is read too, but proves nothing. */
+#include <stdio.h>
+#include <string.h>
 
-/* ERR_MISSING: the revision is no longer kept. */
-static int find_commit_time(const struct server_state *s, uint64_t revision, int64_t *out_ms,
+#include "cmd/server/session/session_parts.h"
+#include "mesh/base/text.h"
+#include "mesh/base/xxh64.h"
+#include "mesh/os/log.h"
+#include "store/records/ledger.h"
+
+#define SIGNATURE_BYTES 16u
+
+struct stamp {
+    struct str epoch, digest;
+    int64_t revision, at_ms, agreed_ms;
+    bool is_signed;
+};
+
+/* ---- writing ---- */
+
+/* The digest is seeded with a secret, because documents have secrets. */
+static void make_digest(const struct server_state *s, char out[DIGEST_TEXT])
+{
+    uint8_t secret[HASH_BYTES] = {0}, hash[HASH_BYTES];
+    const struct map_entry *e;
+    uint64_t seed = 0, sum = 0;
+    struct err ignored;
+
+    (void)ledger_secret(s->store, secret, &ignored); /* without it no stamp is signed */
+    hash_hmac((struct str){(const char *)secret, sizeof(secret)}, STR("documents"), hash);
+    for (size_t i = 0; i < sizeof(seed); i++)
+        seed = seed << 8 | hash[i];
+    for (size_t i = 0; (e = map_each(&revision_head(s->revisions)->objects, &i));)
+        sum += xxh64(((const struct revision_object *)e->value)->object, seed);
+    (void)snprintf(out, DIGEST_TEXT, "%016llx", (unsigned long long)sum);
+}
+
+struct str session_head_digest(const struct server_state *s)
+{
+    struct stamps *all = &s->sessions->stamps;
+
+    if (!all->digests[0].text[0] || all->digests[0].revision != revision_current(s->revisions)) {
+        all->digests[1] = all->digests[0];
+        all->digests[0].revision = revision_current(s->revisions);
+        make_digest(s, all->digests[0].text);
+    }
+    return str_from(all->digests[0].text);
+}
+
+/* It is empty for a revision that was the head only briefly. */
+static struct str digest_of(const struct server_state *s, int64_t revision)
+{
+    const struct stamps *all = &s->sessions->stamps;
+    const struct str head = session_head_digest(s);
+
+    if (all->digests[0].revision == revision)
+        return head;
+    return str_from(all->digests[1].revision == revision ? all->digests[1].text : "");
+}
+
+static int sign(const struct server_state *s, struct str text, uint8_t out[HASH_BYTES],
+                struct err *err)
+{
+    uint8_t secret[HASH_BYTES], key[HASH_BYTES];
+
+    if (ledger_secret(s->store, secret, err))
+        return -1;
+    hash_hmac((struct str){(const char *)secret, sizeof(secret)}, STR("stamp"), key);
+    hash_hmac((struct str){(const char *)key, sizeof(key)}, text, out);
+    return 0;
+}
+
+/* ERR_MISSING: the revision is not kept. */
+static int find_commit_time(const struct server_state *s, int64_t revision, int64_t *out_ms,
                             struct err *err)
 {
-    struct sessions *all = s->sessions;
     struct revision_entry entry = {0};
     struct arena a;
-    int rc = 0;
+    int rc;
 
-    if (revision != all->stamp.revision) {
-        arena_init(&a);
-        rc = revision ? revision_find(s->revisions, (int64_t)revision, &a, &entry, err) : 0;
-        arena_done(&a);
-        if (rc)
-            return -1;
-        all->stamp.revision = revision;
-        all->stamp.at_ms = entry.at_ms;
-    }
-    *out_ms = all->stamp.at_ms;
+    arena_init(&a);
+    rc = revision ? revision_find(s->revisions, revision, &a, &entry, err) : 0;
+    arena_done(&a);
+    *out_ms = entry.at_ms;
+    return rc;
+}
+
+static int make_stamp(const struct server_state *s, uint64_t revision, struct err *err)
+{
+    const int64_t agreed_ms = s->sessions->hold.agreement.at_ms;
+    struct stamps *all = &s->sessions->stamps;
+    uint8_t signature[HASH_BYTES];
+    struct err ignored; /* a new mesh has no secret yet, and nothing to lose */
+    int64_t at_ms;
+    struct buf text;
+
+    if (all->text[0] && all->revision == revision && all->agreed_ms == agreed_ms)
+        return 0;
+    if (find_commit_time(s, (int64_t)revision, &at_ms, err))
+        return -1;
+    buf_init(&text, sizeof(all->text));
+    buf_printf(&text, "%s/%llu/%lld/%lld/%.*s/", store_epoch(s->store),
+               (unsigned long long)revision, (long long)at_ms, (long long)agreed_ms,
+               STR_ARG(digest_of(s, (int64_t)revision)));
+    if (sign(s, buf_str(&text), signature, &ignored) == 0)
+        hex_encode(&text, signature, SIGNATURE_BYTES);
+    str_fit(all->text, sizeof(all->text), buf_str(&text));
+    buf_done(&text);
+    all->revision = revision;
+    all->agreed_ms = agreed_ms;
     return 0;
 }
 
 void session_write_stamp(const struct session *x, uint64_t revision, struct json_writer *w)
 {
     struct err err;
-    int64_t at_ms;
 
-    if (find_commit_time(x->server, revision, &at_ms, &err) == 0)
-        json_strf(w, "stamp", "%s/%llu/%lld", store_epoch(x->server->store),
-                  (unsigned long long)revision, (long long)at_ms);
+    if (make_stamp(x->server, revision, &err) == 0)
+        json_cstr(w, "stamp", x->server->sessions->stamps.text);
     else if (err.code != ERR_MISSING)
         log_error("a revision is sent without its stamp host=%s: %s", x->host_name, err.text);
 }
+
+/* ---- places in a shared store ---- */
 
 static int64_t published_seq(const struct server_state *s)
 {
@@ -68,29 +157,111 @@ bool session_may_be_behind(const struct session *x)
     return x->hello.store_seq > published_seq(s);
 }
 
-int session_check_history(const struct server_state *s, const struct node *hello, bool *is_diverged,
-                          struct err *err)
-{
-    struct str own_epoch = str_from(store_epoch(s->store));
-    struct str rest = node_text(hello, "stamp"), epoch, number;
-    uint64_t current = (uint64_t)revision_current(s->revisions), revision;
-    int64_t stamp_ms, own_ms, seq;
+/* ---- reading ---- */
 
-    *is_diverged = false;
-    if (!str_eq(node_text(hello, "epoch"), own_epoch))
+static bool take_number(struct str *rest, int64_t *out)
+{
+    struct str text;
+
+    return str_next(rest, '/', &text) && str_int(text, 0, INT64_MAX / 2, out);
+}
+
+static bool read_stamp(const struct server_state *s, struct str text, struct stamp *out)
+{
+    uint8_t theirs[SIGNATURE_BYTES], ours[HASH_BYTES];
+    struct str rest = text;
+    struct err ignored;
+
+    *out = (struct stamp){0};
+    if (!str_cut(&rest, '/', &out->epoch) || !take_number(&rest, &out->revision) ||
+        !take_number(&rest, &out->at_ms))
+        return false;
+    out->is_signed = take_number(&rest, &out->agreed_ms) && str_cut(&rest, '/', &out->digest) &&
+                     hex_decode(rest, theirs, sizeof(theirs)) &&
+                     sign(s, str_sub(text, 0, text.n - rest.n), ours, &ignored) == 0 &&
+                     hash_bytes_eq(theirs, ours, sizeof(theirs));
+    return true;
+}
+
+/* A revision that is no longer kept must be older than the oldest one that is. */
+static int is_before_history(const struct server_state *s, const struct stamp *stamp, bool *out,
+                             struct err *err)
+{
+    int64_t missing = stamp->revision, kept = revision_current(s->revisions), at_ms;
+
+    while (kept - missing > 1) {
+        const int64_t middle = missing + (kept - missing) / 2;
+
+        if (find_commit_time(s, middle, &at_ms, err) == 0)
+            kept = middle;
+        else if (err->code == ERR_MISSING)
+            missing = middle;
+        else
+            return -1;
+    }
+    if (find_commit_time(s, kept, &at_ms, err))
+        return -1;
+    *out = stamp->at_ms <= at_ms;
+    return 0;
+}
+
+static int is_in_history(const struct server_state *s, const struct stamp *stamp, bool *out,
+                         struct err *err)
+{
+    int64_t at_ms;
+
+    *out = false;
+    if (stamp->revision > revision_current(s->revisions) ||
+        stamp->agreed_ms > s->sessions->hold.agreement.at_ms)
         return 0;
-    *is_diverged =
-        str_uint(node_text(hello, "revision"), 0, UINT64_MAX, &revision) && revision > current;
-    /* A file from before the move to etcd may have every revision so far, but gets no more. */
-    *is_diverged |= !store_is_shared(s->store) &&
-                    str_int(node_text(hello, "storeSeq"), 0, INT64_MAX, &seq) &&
-                    seq > store_seq(s->store);
-    if (*is_diverged || !str_cut(&rest, '/', &epoch) || !str_eq(epoch, own_epoch) ||
-        !str_cut(&rest, '/', &number) || !str_uint(number, 0, UINT64_MAX, &revision) ||
-        !str_int(rest, INT64_MIN, INT64_MAX, &stamp_ms))
+    if (find_commit_time(s, stamp->revision, &at_ms, err))
+        return err->code == ERR_MISSING ? is_before_history(s, stamp, out, err) : -1;
+    *out = at_ms == stamp->at_ms;
+    return 0;
+}
+
+/* A file from before a restore or the move to etcd may have every revision so far, but another
+ * database may get the next ones. */
+static bool has_moved_on(const struct session *x, const struct node *hello)
+{
+    const struct store *store = x->server->store;
+    struct str left = node_text(hello, "left"), epoch;
+
+    if (strcmp(x->hello.epoch, store_epoch(store)) == 0)
+        return !store_is_shared(store) && x->hello.store_seq > store_seq(store);
+    while (str_cut(&left, ',', &epoch)) {
+        if (str_eq(epoch, str_from(store_epoch(store))))
+            return true;
+    }
+    return false;
+}
+
+int session_check_history(struct session *x, const struct node *hello, struct err *err)
+{
+    const struct server_state *s = x->server;
+    struct hold_row *row = &x->report.row;
+    bool is_known = true;
+    struct stamp stamp;
+
+    *row = (struct hold_row){.host = str_from(x->host_id), .revision = -1};
+    if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
         return 0;
-    if (revision <= current && find_commit_time(s, revision, &own_ms, err))
-        return err->code == ERR_MISSING ? 0 : -1;
-    *is_diverged = revision > current || own_ms != stamp_ms;
+    if (read_stamp(s, node_text(hello, "stamp"), &stamp)) {
+        if (is_in_history(s, &stamp, &is_known, err))
+            return -1;
+        row->revision = stamp.revision;
+        row->at_ms = MAX(stamp.at_ms, stamp.agreed_ms);
+    } else if (strcmp(x->hello.epoch, store_epoch(s->store)) == 0) {
+        is_known = node_uint(hello, "revision") <= (uint64_t)revision_current(s->revisions);
+    }
+    if (!is_known)
+        row->reason = stamp.is_signed ? HOLD_PROVEN : HOLD_CLAIMED;
+    if (row->reason == HOLD_PROVEN) {
+        str_fit(x->report.digest, sizeof(x->report.digest), stamp.digest);
+        row->digest = str_from(x->report.digest);
+    }
+    x->report.has_moved = has_moved_on(x, hello);
+    if (x->report.has_moved && !hold_counts(&s->sessions->hold, row))
+        row->reason = HOLD_MOVED;
     return 0;
 }

@@ -77,6 +77,7 @@ struct str session_tls_library(const struct session *x)
 
 void session_json(const struct session *x, struct json_writer *w)
 {
+    const char *refusal = x->is_held ? hold_refusal(x->server) : x->nack;
     struct str network = network_of(x);
     char at[ADDR_TEXT_MAX];
 
@@ -86,7 +87,9 @@ void session_json(const struct session *x, struct json_writer *w)
     if (network.n > 0)
         json_str(w, "network", network);
     json_uint(w, "revision", session_revision(x));
-    json_uint(w, "wanted", MAX(session_revision(x), x->revision_sent));
+    json_uint(w, "wanted",
+              x->is_held ? publish_revision(x->server->publish)
+                         : MAX(session_revision(x), x->revision_sent));
     json_bool(w, "inSync", session_is_synced(x));
     json_time(w, "since", x->connected_ms);
     json_time(w, "lastSeen", x->seen_ms);
@@ -108,8 +111,8 @@ void session_json(const struct session *x, struct json_writer *w)
     json_cstr(w, "source", addr_format_ip(&x->peer, at));
     if (has_rival(x))
         json_cstr(w, "rival", addr_format_ip(&x->rival, at));
-    if (x->nack)
-        json_cstr(w, "refused", x->nack);
+    if (refusal)
+        json_cstr(w, "refused", refusal);
 }
 
 enum backend_state sessions_backend_state(const struct server_state *s, struct str host_id,

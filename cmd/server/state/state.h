@@ -21,6 +21,7 @@ struct host_hooks {
     void (*on_evicted)(void *arg, struct str host_id, const char *why);
     void (*on_regranted)(void *arg, struct str host_id);
     void (*on_certified)(void *arg, struct str host_id, int64_t not_after_ms);
+    void (*on_hold)(void *arg); /* the hold or the start has begun or ended (session/hold.h) */
     bool (*has_envoy)(void *arg, struct str host_id);
     /* Is an Envoy about to get this publication? `late` gets the name of a host that lacks it. */
     bool (*awaits_envoy)(void *arg, uint64_t publication, struct str *late);

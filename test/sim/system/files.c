@@ -59,6 +59,62 @@ void host_remove_file(const struct host *h, const char *path)
         abort();
 }
 
+static int is_entry(const struct dirent *e)
+{
+    return strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0;
+}
+
+static void copy_file(const char *from, const char *to, const struct stat *s)
+{
+    const int in = open(from, O_RDONLY), out = open(to, O_WRONLY | O_CREAT, s->st_mode & 0777);
+    char part[4096];
+    ssize_t n;
+
+    while ((n = read(in, part, sizeof(part))) > 0 && write(out, part, (size_t)n) == n)
+        continue;
+    if (n != 0 || futimens(out, (struct timespec[]){s->st_atim, s->st_mtim}))
+        abort();
+    close(in);
+    close(out);
+}
+
+/* Copies what the real folder has to `to`, or deletes it if that is NULL. */
+static void walk_folder(const char *folder, const char *to)
+{
+    struct dirent **entries = NULL;
+    const int count = scandir(folder, &entries, is_entry, alphasort);
+
+    for (int i = 0; i < count; i++) {
+        char *path, *copy = NULL;
+        struct stat s;
+
+        if (asprintf(&path, "%s/%s", folder, entries[i]->d_name) < 0 || stat(path, &s) ||
+            (to && asprintf(&copy, "%s/%s", to, entries[i]->d_name) < 0))
+            abort();
+        if (copy && S_ISDIR(s.st_mode))
+            mkdir(copy, s.st_mode & 0777);
+        if (S_ISDIR(s.st_mode))
+            walk_folder(path, copy);
+        else if (copy)
+            copy_file(path, copy, &s);
+        if (!copy && remove(path))
+            abort();
+        free(path);
+        free(copy);
+        free(entries[i]);
+    }
+    free(entries);
+}
+
+void host_copy_folder(const struct host *h, const char *from, const char *to)
+{
+    char real_from[PATH_MAX], real_to[PATH_MAX];
+
+    mkdir(host_path(h, to, real_to), 0700);
+    walk_folder(real_to, NULL);
+    walk_folder(host_path(h, from, real_from), real_to);
+}
+
 /* ---- open files ---- */
 
 static int poll_file(struct description *d)

@@ -45,6 +45,8 @@ void host_cut_off(struct host *h, bool is_cut_off);
 void host_overload(struct host *h, int64_t ms);
 void host_write_file(const struct host *h, const char *path, const char *text);
 void host_remove_file(const struct host *h, const char *path);
+/* Replace all that `to` has by the files and folders of `from`, which may be absent. */
+void host_copy_folder(const struct host *h, const char *from, const char *to);
 
 program_fn product_main;
 

@@ -3,6 +3,7 @@
 #include "cmd/server/api/dispatch/dispatch.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/envoy/envoy_parts.h"
+#include "cmd/server/session/hold.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/secret.h"
 #include "mesh/base/text.h"
@@ -62,10 +63,27 @@ static bool choose(const struct map *all, enum xds_type type, const struct node 
     return is_wildcard;
 }
 
+static void refuse_held(struct api_call *c)
+{
+    reply_problem(c->r, 503, "Service Unavailable",
+                  "the server may be behind its hosts, and holds back its rules: see weft status");
+}
+
+/* Envoy polls for secrets and endpoints one at a time. */
+static bool is_held(const struct envoy *e, enum xds_type type, const struct node *names)
+{
+    bool is = envoy_held_types(e) & BIT(type);
+
+    for (const struct node *n = names ? names->first : NULL; n && !is; n = n->next)
+        is = envoy_is_held(e, type, n->text);
+    return is;
+}
+
 static void answer_poll(struct api_call *c, struct envoy *e, enum xds_type type,
                         const struct node *request)
 {
     const struct node *has = field(request, STR("version_info"), STR("versionInfo"));
+    const struct node *names = field(request, STR("resource_names"), STR("resourceNames"));
     const struct node *error = field(request, STR("error_detail"), STR("errorDetail"));
     struct envoy_poll_report report = {.has_any = has && has->text.n,
                                        .error = error ? node_text(error, "message") : STR_NONE};
@@ -75,10 +93,16 @@ static void answer_poll(struct api_call *c, struct envoy *e, enum xds_type type,
     struct secret out;
     bool is_wildcard;
 
+    if (is_held(e, type, names)) {
+        if (report.has_any)
+            serve_answer(c->r, 304, NULL, STR_NONE);
+        else
+            refuse_held(c);
+        return;
+    }
     map_init(&chosen);
     secret_init(&out, LIMIT_APPLY_BYTES);
-    is_wildcard = choose(&e->rollout.offers[type], type,
-                         field(request, STR("resource_names"), STR("resourceNames")), &chosen);
+    is_wildcard = choose(&e->rollout.offers[type], type, names, &chosen);
     version = write_response(&c->arena, type, &chosen, &out.buf);
     report.has_it = has && str_eq(has->text, version);
     if (is_wildcard)
@@ -192,6 +216,10 @@ void api_export_xds(struct api_call *c)
     }
     if (envoy_defer_poll(e, c->r, api_dispatch))
         return;
+    if (hold_is_on(c->server)) {
+        refuse_held(c);
+        return;
+    }
     envoy_update(e);
     w = api_begin(c);
     json_flag(w, "renew", can_renew && envoy_needs_renewal(e));

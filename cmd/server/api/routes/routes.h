@@ -166,6 +166,10 @@ extern const struct request_member api_jwts_body[];
 /* revocations.c */
 void api_get_revocations(struct api_call *c);
 
+/* api_agree.c */
+void api_agree(struct api_call *c);
+extern const char *const api_agree_query[];
+
 /* api_gossip.c */
 void api_list_gossip(struct api_call *c);
 void api_enable_gossip(struct api_call *c);

@@ -1,0 +1,298 @@
+/* The state of the hold, which follows the rows, and the writer's changes of those. */
+#include "cmd/server/session/session_parts.h"
+#include "mesh/base/backoff.h"
+#include "mesh/os/log.h"
+#include "store/records/ledger.h"
+#include "store/records/registry.h"
+
+#define START_MS      (BACKOFF_OUTAGE_MS + 3000) /* in which a running agent connects */
+#define START_POLL_MS 50
+#define REFRESH_MS    20 /* between two readings of the rows, and a millisecond for ten of them */
+#define RETRY_MS      1000
+
+enum { NOTE_REFRESH = 1, NOTE_START = 2 };
+
+static struct hold *hold_of(const struct server_state *s)
+{
+    return &s->sessions->hold;
+}
+
+bool hold_is_on(const struct server_state *s)
+{
+    return hold_of(s)->is_on;
+}
+
+bool hold_is_starting(const struct server_state *s)
+{
+    return hold_of(s)->start_end_ms != 0;
+}
+
+const char *hold_refusal(const struct server_state *s)
+{
+    return hold_of(s)->is_behind ? "the server is behind its hosts, and holds back its rules"
+                                 : NULL;
+}
+
+static bool has_same_documents(const struct hold *h, const struct hold_row *row)
+{
+    return row->reason == HOLD_PROVEN && str_eq(row->digest, session_head_digest(h->server));
+}
+
+bool hold_counts(const struct hold *h, const struct hold_row *row)
+{
+    const struct server_state *s = h->server;
+    const struct registry_host *host = registry_host(s->registry, row->host);
+
+    if (row->reason == HOLD_NONE || has_same_documents(h, row) ||
+        hold_agreement_covers(&h->agreement, row, str_from(store_epoch(s->store))))
+        return false;
+    return row->reason == HOLD_PROVEN || str_eq(row->host, STR(HOLD_ANY_HOST)) ||
+           (host && host->state == REGISTRY_ACTIVE);
+}
+
+/* ---- following the rows ---- */
+
+static void tell_hosts(struct hold *h)
+{
+    struct server_state *s = h->server;
+
+    for (struct session *x = s->sessions->first, *next; x; x = next) {
+        next = x->next;
+        if (x->hello.epoch)
+            task_wake(&x->task, SESSION_PUSH);
+        else if (x->said_hello && !x->ejected && x->is_held != h->is_on)
+            session_close(x, h->is_on ? "the server holds back its rules"
+                                      : "the server gives out its rules again");
+    }
+    if (s->host_hooks.on_hold)
+        s->host_hooks.on_hold(s->host_hooks.arg);
+}
+
+static void set_state(struct hold *h, bool is_on, bool is_behind)
+{
+    const bool was_on = h->is_on;
+
+    if (is_behind && !h->is_behind)
+        log_error("the server is behind its hosts, and gives its rules to none: see weft status");
+    else if (was_on && !is_on)
+        log_info("the server gives out its rules again");
+    h->is_on = is_on;
+    h->is_behind = is_behind;
+    if (was_on != is_on)
+        tell_hosts(h);
+}
+
+static int read_rows(struct hold *h, struct err *err)
+{
+    struct hold_agreement agreement;
+    struct hold_row *rows;
+    struct arena a;
+    size_t count;
+
+    arena_init(&a);
+    if (hold_agreement_read(h->server->store, &a, &agreement, err) ||
+        hold_rows_list(h->server->store, &a, &rows, &count, err)) {
+        arena_done(&a);
+        return -1;
+    }
+    arena_done(&h->arena);
+    h->arena = a;
+    h->agreement = agreement;
+    h->rows = rows;
+    h->row_count = count;
+    return 0;
+}
+
+static int64_t next_agreement_ms(const struct hold *h, int64_t until_ms)
+{
+    return MAX(loop_wall_ms(h->server->loop), MAX(h->agreement.at_ms, until_ms) + 1);
+}
+
+/* The documents of a lost revision also settle the lost revisions before it. */
+static int settle_rows(struct hold *h, struct err *err)
+{
+    struct hold_row *over = ARENA_ARRAY(&h->arena, h->row_count + 1, struct hold_row);
+    struct hold_agreement next = h->agreement;
+    size_t count = 0;
+
+    for (size_t i = 0; i < h->row_count; i++) {
+        if (has_same_documents(h, &h->rows[i]))
+            next.until_ms = MAX(next.until_ms, h->rows[i].at_ms);
+    }
+    if (next.until_ms > h->agreement.until_ms) {
+        next.at_ms = next_agreement_ms(h, next.until_ms);
+        if (hold_agreement_write(h->server->store, &next, false, NULL, err))
+            return -1;
+        h->agreement = next;
+    }
+    for (size_t i = 0; i < h->row_count; i++) {
+        if (!hold_counts(h, &h->rows[i]))
+            over[count++] = (struct hold_row){.host = h->rows[i].host};
+    }
+    return hold_rows_write(h->server->store, over, count, err);
+}
+
+/* A session counts before the writer has stored its row. */
+static void judge(struct hold *h)
+{
+    bool is_on = false, is_behind = false;
+
+    for (size_t i = 0; i < h->row_count; i++) {
+        const bool counts = hold_counts(h, &h->rows[i]);
+
+        is_on |= counts;
+        is_behind |= counts && h->rows[i].reason != HOLD_AWAITED;
+    }
+    for (const struct session *x = h->server->sessions->first; x && !is_behind; x = x->next)
+        is_behind = x->report.is_unstored && hold_counts(h, &x->report.row);
+    set_state(h, is_on || is_behind, is_behind);
+}
+
+static int refresh(struct hold *h, struct err *err)
+{
+    int rc;
+
+    h->next_ms = loop_now_ms(h->server->loop) + REFRESH_MS + (int64_t)h->row_count / 10;
+    if (read_rows(h, err))
+        return -1;
+    rc = h->job.is_running ? settle_rows(h, err) : 0;
+    judge(h);
+    hold_update_problems(h);
+    return rc;
+}
+
+void hold_refresh_soon(struct hold *h)
+{
+    timer_set(&h->timer, MAX(h->next_ms, loop_now_ms(h->server->loop)));
+}
+
+void hold_note_claim(struct hold *h, const struct hold_row *row)
+{
+    if (hold_counts(h, row))
+        set_state(h, true, true);
+}
+
+static void on_rows(void *arg, const struct store_event *events, size_t count, int64_t seq)
+{
+    (void)events;
+    (void)count;
+    (void)seq;
+    hold_refresh_soon(arg);
+}
+
+/* Documents may have been applied, or a host removed. */
+static void on_published(void *arg, const struct change_set *touched, bool is_check)
+{
+    struct hold *h = arg;
+
+    (void)touched;
+    (void)is_check;
+    if (h->is_on)
+        hold_refresh_soon(h);
+}
+
+static void on_role(void *arg)
+{
+    hold_refresh_soon(arg);
+}
+
+/* ---- the start ---- */
+
+static void check_start(struct hold *h)
+{
+    const struct server_state *s = h->server;
+
+    if (loop_now_ms(s->loop) < h->start_end_ms && sessions_await_host(s)) {
+        timer_in(&h->start_timer, START_POLL_MS);
+        return;
+    }
+    if (h->timer.at_ms && loop_now_ms(s->loop) < h->start_end_ms) { /* the last report may end the hold */
+        timer_set(&h->start_timer, h->timer.at_ms + 1);
+        return;
+    }
+    h->start_end_ms = 0;
+    tell_hosts(h);
+}
+
+/* During a hold, the registrations of the hosts that are still missing may be outdated. */
+bool hold_delays_welcome(const struct session *x)
+{
+    const struct hold *h = hold_of(x->server);
+
+    return (x->report.is_unstored && !x->report.has_failed) ||
+           (h->start_end_ms &&
+            (h->is_on || !x->hello.epoch[0] || x->hello.revision < h->start_revision));
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct hold *h = CONTAINER(t, struct hold, task);
+    struct err err;
+
+    if ((notes & NOTE_REFRESH) && refresh(h, &err)) {
+        log_error("the reports of hosts cannot be followed, trying again: %s", err.text);
+        timer_in(&h->timer, RETRY_MS);
+    }
+    if (notes & NOTE_START)
+        check_start(h);
+}
+
+/* ---- the command ---- */
+
+int hold_agree(struct server_state *s, struct ledger_audit *audit, struct err *err)
+{
+    struct hold *h = hold_of(s);
+    struct hold_agreement next;
+
+    if (read_rows(h, err))
+        return -1;
+    next = h->agreement;
+    for (size_t i = 0; i < h->row_count; i++) {
+        if (h->rows[i].reason == HOLD_PROVEN)
+            next.until_ms = MAX(next.until_ms, h->rows[i].at_ms);
+    }
+    next.epoch = str_from(store_epoch(s->store));
+    next.at_ms = next_agreement_ms(h, next.until_ms);
+    return hold_agreement_write(s->store, &next, true, audit, err) || refresh(h, err) ? -1 : 0;
+}
+
+int hold_init(struct hold *h, struct server_state *s, struct err *err)
+{
+    h->server = s;
+    arena_init(&h->arena);
+    task_init(&h->task, s->loop, run);
+    timer_init(&h->timer, &h->task, NOTE_REFRESH);
+    timer_init(&h->start_timer, &h->task, NOTE_START);
+    hold_reports_init(&h->reports, s);
+    h->listener = (struct publish_listener){.on_published = on_published, .arg = h};
+    publish_listen(s->publish, &h->listener);
+    h->job = (struct job){.start = on_role, .stop = on_role, .arg = h};
+    jobs_add(&s->jobs, &h->job);
+    h->watch = store_watch_open(s->store, STR(HOLD_PREFIX), 0, on_rows, h, err);
+    if (!h->watch || read_rows(h, err))
+        return -1;
+    h->is_on = h->row_count > 0;
+    hold_refresh_soon(h);
+    if (store_is_shared(s->store)) /* its state is not lost with one machine */
+        return 0;
+    h->start_revision = (uint64_t)revision_current(s->revisions);
+    h->start_end_ms = loop_now_ms(s->loop) + START_MS;
+    timer_in(&h->start_timer, 0);
+    return 0;
+}
+
+void hold_done(struct hold *h)
+{
+    if (!h->server)
+        return;
+    jobs_remove(&h->server->jobs, &h->job);
+    hold_reports_done(&h->reports);
+    for (size_t i = 0; i < COUNT(h->problems); i++)
+        problem_clear(&h->problems[i]);
+    store_watch_close(h->watch);
+    list_remove(&h->listener.link);
+    timer_stop(&h->timer);
+    timer_stop(&h->start_timer);
+    task_forget(&h->task);
+    arena_done(&h->arena);
+}

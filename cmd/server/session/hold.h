@@ -1,0 +1,41 @@
+/* The hold: a server that is or may be behind its hosts gives its rules to none of them.
+ *
+ * A host's stamp shows whether it has a revision that the history lacks (session_stamp.c). Such a
+ * host is stored as a row, and after a restore so is each host that has yet to report. While there
+ * is a row, agents keep their rules and take only endpoints, and a host without rules gets none.
+ * A row ends when the awaited host reports, when the documents are again those of its stamp, or
+ * when an administrator agrees. Stamps are signed, so after that a host cannot invent another.
+ *
+ * A server cannot tell a reset to a snapshot from a restart. So after each start, a host that would
+ * get other rules than it has waits until the other hosts have connected again.
+ *
+ * Flow:      each server reports its sessions to the writer, and follows the rows. When the hold
+ *            begins or ends, the sessions are closed, and the agents get another welcome.
+ * Ownership: struct sessions owns it.
+ * Threads:   the server's loop.
+ */
+#pragma once
+
+#include "cmd/server/state/state.h"
+#include "mesh/format/json_writer.h"
+
+struct hold_row;
+struct ledger_audit;
+struct registry_host;
+
+/* May no host get the server's rules? */
+bool hold_is_on(const struct server_state *s);
+/* Has the server just started, so that it may not know yet? */
+bool hold_is_starting(const struct server_state *s);
+/* Why a host does not get the newest revision; NULL unless the server is known to be behind. */
+const char *hold_refusal(const struct server_state *s);
+
+/* Write the members that say which hosts have newer rules, and what would change and open. */
+void hold_write(const struct server_state *s, struct json_writer *w);
+/* On the writer: give up all that hosts have reported, and wait for no others. */
+int hold_agree(struct server_state *s, struct ledger_audit *audit, struct err *err) MUST_USE;
+
+/* Fills in `changes` and `openings` from the `items` of the message `kept`. */
+typedef void hold_examine_fn(struct server_state *s, const struct registry_host *h,
+                             const struct node *items, struct arena *a, struct hold_row *out);
+void hold_set_examiner(struct server_state *s, hold_examine_fn *fn);

@@ -1,0 +1,208 @@
+/* What sessions tell the writer about the hold: the verdict on a host's stamp, and then what the
+ * server's rules would change there. Only the verdict decides anything. */
+#include "cmd/server/session/session_parts.h"
+#include "mesh/format/json.h"
+#include "mesh/os/log.h"
+#include "store/records/registry.h"
+
+#define ROUTE      "hold.report"
+#define RETRY_MS   1000
+#define EXAMINE_MS 50 /* between two hosts, each of which costs a catalog */
+/* Limit (Servers): Size of the documents that a host reports to a server that is behind.
+ * If exceeded: `weft status` says that the host's rules were not compared. */
+#define KEPT_BYTES_MAX (1u << 20)
+
+enum { NOTE_EXAMINE = 1, NOTE_RETRY = 2 };
+
+/* ---- on the writer ---- */
+
+/* A signed stamp stays evidence, whatever its host says later. */
+static bool replaces(const struct hold_row *new, const struct hold_row *old)
+{
+    if (old->reason == HOLD_PROVEN)
+        return new->reason == HOLD_PROVEN && new->at_ms >= old->at_ms;
+    return new->reason != HOLD_NONE || old->reason != HOLD_NONE;
+}
+
+/* A host without a stamp says nothing about the mesh. */
+static int store_report(struct store *store, struct str body, struct arena *a, struct err *err)
+{
+    struct hold_row rows[2], report, old, any;
+    size_t count = 0;
+
+    if (hold_row_decode(arena_str(a, body), a, &report, err) ||
+        hold_row_read(store, report.host, a, &old, err) ||
+        hold_row_read(store, STR(HOLD_ANY_HOST), a, &any, err))
+        return -1;
+    if (replaces(&report, &old))
+        rows[count++] = report;
+    if (any.reason != HOLD_NONE && report.revision >= 0)
+        rows[count++] = (struct hold_row){.host = any.host};
+    return hold_rows_write(store, rows, count, err);
+}
+
+static void run_route(struct peer_request *r)
+{
+    const struct server_state *s = r->owner;
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (store_report(s->store, r->body, &a, &err))
+        peer_refuse(r, &err);
+    else
+        peer_answer(r, STR("{}"));
+    arena_done(&a);
+}
+
+/* ---- on the server of the session ---- */
+
+static void on_stored(void *arg, const struct peer_answer *answer);
+
+static void send_report(struct session *x)
+{
+    struct host_report *r = &x->report;
+    struct peer_question q = {.route = ROUTE, .follows = true};
+    struct arena a;
+
+    arena_init(&a);
+    q.body = hold_row_encode(&r->row, &a);
+    peers_cancel(r->call);
+    r->call = peers_call_writer(x->server->peers, &q, on_stored, x);
+    r->is_unstored = true;
+    arena_done(&a);
+}
+
+static void on_stored(void *arg, const struct peer_answer *answer)
+{
+    struct session *x = arg;
+    struct hold *h = &x->server->sessions->hold;
+
+    x->report.call = NULL;
+    x->report.is_unstored = x->report.has_failed = answer->err != NULL;
+    if (answer->err) {
+        log_warn("the report of a host is not stored yet host=%s: %s", x->host_name,
+                 answer->err->text);
+        timer_in(&h->reports.retry_timer, RETRY_MS);
+    }
+    hold_refresh_soon(h);
+    task_wake(&x->task, SESSION_PUSH);
+}
+
+void hold_report_hello(struct session *x)
+{
+    struct hold *h = &x->server->sessions->hold;
+    const struct hold_row *row = &x->report.row;
+    const struct str epoch = str_from(store_epoch(x->server->store));
+
+    if (h->row_count == 0 &&
+        (row->reason == HOLD_NONE || hold_agreement_covers(&h->agreement, row, epoch)))
+        return;
+    if (store_is_stale(x->server->store)) {
+        session_close(x, "this server cannot tell whether it is behind the agent");
+        return;
+    }
+    send_report(x);
+    hold_note_claim(h, row);
+}
+
+void hold_take_kept(struct session *x, const struct node *msg)
+{
+    struct hold_reports *all = &x->server->sessions->hold.reports;
+    const struct node *items = node_get(msg, STR("items"));
+    struct buf text;
+
+    if (!x->is_held || x->report.row.reason == HOLD_NONE || !items)
+        return;
+    buf_init(&text, KEPT_BYTES_MAX);
+    json_write(items, 0, &text);
+    str_free(x->report.kept);
+    x->report.kept = text.failed ? STR_NONE : str_copy(buf_str(&text));
+    buf_done(&text);
+    if (list_is_empty(&x->report.waiting))
+        list_push(&all->waiting, &x->report.waiting);
+    if (all->timer.at_ms == 0)
+        timer_in(&all->timer, 0);
+}
+
+static void examine(struct hold_reports *all, struct session *x)
+{
+    const struct registry_host *h = registry_host(all->server->registry, str_from(x->host_id));
+    struct host_report *r = &x->report;
+    struct err ignored; /* the host counts as not compared */
+    struct node *items;
+    struct arena a;
+
+    list_remove(&r->waiting);
+    r->row.changes = r->row.openings = NULL;
+    arena_done(&r->findings);
+    arena_init(&a);
+    if (h && all->examine && json_read(r->kept, &a, &items, &ignored) == 0)
+        all->examine(all->server, h, items, &r->findings, &r->row);
+    arena_done(&a);
+    str_free(r->kept);
+    r->kept = STR_NONE;
+    if (hold_counts(&all->server->sessions->hold, &r->row))
+        send_report(x);
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct hold_reports *all = CONTAINER(t, struct hold_reports, task);
+
+    for (struct session *x = all->server->sessions->first; x && (notes & NOTE_RETRY); x = x->next) {
+        if (x->report.is_unstored && !x->report.call)
+            send_report(x);
+    }
+    if (!(notes & NOTE_EXAMINE) || list_is_empty(&all->waiting))
+        return;
+    examine(all, CONTAINER(all->waiting.next, struct session, report.waiting));
+    timer_in(&all->timer, EXAMINE_MS);
+}
+
+void hold_set_examiner(struct server_state *s, hold_examine_fn *fn)
+{
+    s->sessions->hold.reports.examine = fn;
+}
+
+void host_report_init(struct host_report *r)
+{
+    list_init(&r->waiting);
+    arena_init(&r->findings);
+}
+
+/* The report of a closed session is still delivered. */
+void host_report_done(struct session *x)
+{
+    struct host_report *r = &x->report;
+    struct peer_question q = {.route = ROUTE};
+
+    peers_cancel(r->call);
+    if (r->is_unstored) {
+        q.body = hold_row_encode(&r->row, &r->findings);
+        (void)peers_call_writer(x->server->peers, &q, NULL, NULL); /* there is no handle */
+    }
+    list_remove(&r->waiting);
+    str_free(r->kept);
+    arena_done(&r->findings);
+}
+
+void hold_reports_init(struct hold_reports *all, struct server_state *s)
+{
+    all->server = s;
+    list_init(&all->waiting);
+    task_init(&all->task, s->loop, run);
+    timer_init(&all->timer, &all->task, NOTE_EXAMINE);
+    timer_init(&all->retry_timer, &all->task, NOTE_RETRY);
+    all->route =
+        (struct peer_route){.name = ROUTE, .run = run_route, .owner = s, .needs_writer = true};
+    peers_add_route(s->peers, &all->route);
+}
+
+void hold_reports_done(struct hold_reports *all)
+{
+    peers_remove_route(&all->route);
+    timer_stop(&all->timer);
+    timer_stop(&all->retry_timer);
+    task_forget(&all->task);
+}
