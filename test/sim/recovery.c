@@ -214,7 +214,7 @@ bool restore_server(const struct step *s)
         host_copy_folder(hosts[CONTROL], "/nothing", STATE);
     }
     r = mesh_run(CONTROL, text("weft restore " BACKUP "%s",
-                               s->choice == RESTORE_AGREED ? " --agree" : ""));
+                               s->choice == RESTORE_AGREED ? " --open-access" : ""));
     if (r.exit_code) {
         if (r.exit_code != EXIT_REFUSES || s->choice != RESTORE_OVER ||
             model_has_documents(&backup.documents, server_documents()))

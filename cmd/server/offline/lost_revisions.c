@@ -1,9 +1,6 @@
 #include "cmd/server/offline/lost_revisions.h"
 
-#include <string.h>
-
-#include "mesh/format/json.h"
-#include "mesh/kinds/kinds.h"
+#include "mesh/analysis/access_change.h"
 #include "store/records/absence.h"
 #include "store/records/envoy_rows.h"
 #include "store/records/hold_rows.h"
@@ -16,76 +13,14 @@
 
 /* ---- documents that decide on access ---- */
 
-#define ALL "*"
-
-/* The members of `spec` that may admit callers: when the backup's document comes back, and when the
- * backup has none. Of a kind without a row, all of the document counts. */
-static const struct {
-    enum kind_id kind;
-    const char *if_restored, *if_deleted;
-} deciding[] = {
-    {KIND_DESTINATION_RULE, "", ""},
-    {KIND_TELEMETRY, "", ""},
-    {KIND_PROXY_CONFIG, "", ""},
-    {KIND_RATE_LIMIT, "", ""},
-    {KIND_WORKLOAD_ENTRY, "", ""},
-    {KIND_IDENTITY_PROVIDER, "", ""}, /* see later_documents.h */
-    {KIND_CREDENTIAL, "users caCertificates crl", ""},
-    {KIND_SERVICE_ENTRY, "hosts addresses ports workloadSelector", "workloadSelector"},
-    {KIND_GATEWAY, ALL, ""},
-    {KIND_KUBERNETES_GATEWAY, ALL, ""},
-    {KIND_HTTP_ROUTE, ALL, ""},
-    {KIND_GRPC_ROUTE, ALL, ""},
-    {KIND_TLS_ROUTE, ALL, ""},
-    {KIND_TCP_ROUTE, ALL, ""},
-    {KIND_REFERENCE_GRANT, ALL, ""},
-};
-
-static const struct node *read_spec(const struct revision_object *o, struct arena *a)
-{
-    struct err ignored; /* the server would not start */
-    struct node *root;
-
-    return o && json_read(o->object, a, &root, &ignored) == 0 ? node_get(root, STR("spec")) : NULL;
-}
-
-static bool differs_in(const struct node *a, const struct node *b, struct str members)
-{
-    struct str name;
-
-    while (str_next(&members, ' ', &name)) {
-        const struct node *x = node_get(a, name), *y = node_get(b, name);
-
-        if (x && y ? !node_eq(x, y) : x != y)
-            return true;
-    }
-    return false;
-}
-
-/* One of the documents may be NULL. Routes decide what a gateway lets in, but not who may call
- * within the mesh. */
+/* One of the documents may be NULL. */
 static bool may_open(const struct revision_object *restored, const struct revision_object *later)
 {
-    const struct kind *kind = kind_find((restored ? restored : later)->kind);
-    const char *members = ALL;
-    const struct node *spec;
-    struct arena a;
-    bool may;
+    const struct str from = later ? later->object : STR_NONE,
+                     to = restored ? restored->object : STR_NONE;
 
-    if (restored && later && str_eq(restored->object, later->object))
-        return false;
-    for (size_t i = 0; kind && i < COUNT(deciding); i++) {
-        if (deciding[i].kind == kind->id)
-            members = restored ? deciding[i].if_restored : deciding[i].if_deleted;
-    }
-    arena_init(&a);
-    spec = read_spec(restored, &a);
-    if (kind && kind->id == KIND_VIRTUAL_SERVICE)
-        may = node_first(spec, "gateways") != NULL;
-    else
-        may = strcmp(members, ALL) == 0 || differs_in(spec, read_spec(later, &a), str_from(members));
-    arena_done(&a);
-    return may;
+    return !str_eq(from, to) &&
+           access_change_can_open(NULL, (restored ? restored : later)->kind, from, to);
 }
 
 static void add_opening(struct document_names *to, const struct revision_object *o,

@@ -323,14 +323,14 @@ static int check_openings(const struct restore *r, struct err *err)
 {
     const struct document_names *openings = &r->carried.revisions.openings;
 
-    if (openings->count == 0 || args_has(r->args, "agree"))
+    if (openings->count == 0 || args_has(r->args, "open-access"))
         return 0;
     output_progress_clear();
     for (size_t i = 0; i < openings->count; i++)
         fprintf(stderr, "  with this backup, %.*s\n", STR_ARG(openings->items[i]));
     return err_set(err, ERR_CONFLICT,
                    "that may open access that was taken away after the backup; nothing was "
-                   "changed. To let those callers in, add --agree. To undo one change, start the "
+                   "changed. To let those callers in, add --open-access. To undo one change, start the "
                    "server and use weft rollback");
 }
 
@@ -505,7 +505,7 @@ static void report_revisions(const struct lost_revisions *lost)
         printf("  undone    %zu later revision(s): hosts get the rules of the backup\n",
                lost->count);
     for (size_t i = 0; i < lost->openings.count; i++)
-        printf("  agreed    %.*s\n", STR_ARG(lost->openings.items[i]));
+        printf("  may open  %.*s\n", STR_ARG(lost->openings.items[i]));
 }
 
 static void report_lost_hosts(const struct ledger_carried *c)
@@ -611,7 +611,7 @@ int server_restore(const struct args *args)
     output_progress_clear();
     if (rc == 0) {
         const struct store_file *made = backup_find_file(&r.files, MADE);
-        const char *agreed = r.carried.revisions.openings.count ? ", with --agree" : "";
+        const char *agreed = r.carried.revisions.openings.count ? ", with --open-access" : "";
 
         command_audit(&r.settings, r.state, "restore",
                       str_from(is_piped ? r.source : init_make_absolute(r.source, &r.arena)),

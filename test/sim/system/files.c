@@ -303,6 +303,35 @@ int sim_mkdir(const char *path, mode_t mode)
     return mkdir(REAL(path), mode);
 }
 
+int sim_remove(const char *path)
+{
+    return remove(REAL(path));
+}
+
+/* The product only removes trees, so entries come before their folder, and have no other facts. */
+int sim_nftw(const char *path, int (*fn)(const char *, const struct stat *, int, struct FTW *),
+             int descriptors, int flags)
+{
+    struct dirent **entries = NULL;
+    int count, result = 0;
+    struct stat s;
+
+    if (flags != (FTW_DEPTH | FTW_PHYS))
+        system_lacks("nftw with these flags");
+    if (stat(REAL(path), &s))
+        return -1;
+    count = scandir(REAL(path), &entries, is_entry, alphasort);
+    for (int i = 0; i < count; i++) {
+        char child[PATH_MAX];
+
+        (void)snprintf(child, sizeof(child), "%s/%s", path, entries[i]->d_name);
+        result = result ? result : sim_nftw(child, fn, descriptors, flags);
+        free(entries[i]);
+    }
+    free(entries);
+    return result ? result : fn(path, &s, S_ISDIR(s.st_mode) ? FTW_DP : FTW_F, NULL);
+}
+
 int sim_rmdir(const char *path)
 {
     return rmdir(REAL(path));

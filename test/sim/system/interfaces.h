@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <event2/event.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <glob.h>
 #include <grp.h>
 #include <ifaddrs.h>
@@ -181,6 +182,8 @@ SIMULATED(fallocate);
 SIMULATED(fsync);
 SIMULATED(fdatasync);
 SIMULATED(flock);
+SIMULATED(remove);
+SIMULATED(nftw);
 SIMULATED(opendir);
 SIMULATED(readdir);
 SIMULATED(closedir);
