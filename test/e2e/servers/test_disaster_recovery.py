@@ -1,11 +1,12 @@
 """Several servers, and the ways out of etcd: a restored snapshot, a move back, and a restored backup."""
 
 import json
+import shutil
 
 import pytest
 
 from etcd import CLIENT_PORT
-from mesh import Mesh, wait_until
+from mesh import APP, Mesh, wait_until
 from servers import LINK_PORT, Servers
 
 pytestmark = pytest.mark.takes_long
@@ -194,3 +195,32 @@ def test_a_former_server_stops_after_a_restore_unless_that_was_forced(mesh, is_d
         (second.host.state / "superseded").unlink()
         second.start()
     wait_until("it goes on", lambda: apply(second, "later").returncode == 0, every=0.3)
+
+
+def test_three_servers_hold_back_the_rules_of_a_backup_until_one_is_told_to_agree(mesh):
+    servers = Servers(mesh, 1)
+    first = servers[0]
+    web = mesh.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
+    shop, url = mesh.host("shop").join(), "http://web:8080/"
+    mesh.wait_service(shop, url)
+    assert first.weft("backup", mesh.dir / "backup").returncode == 0
+    mesh.apply("apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: nobody}\nspec: {}\n")
+    first.stop()
+    shutil.rmtree(first.host.state)
+    assert first.weft("restore", "--force", mesh.dir / "backup").returncode == 0
+    first.start().use()
+    servers.etcd.move(first.host, "--prefix", "/again")
+    second, third = servers.add(), servers.add()
+
+    late = mesh.host("late").service("late", 8080, protocol="http").app("late", 8080, APP, NAME="late")
+    late.join(start=False).start_agent(ready=False)
+    servers.pin(web, second)
+    for server in servers:
+        wait_until("it says what opens", lambda server=server: "would open default/web:8080" in str(server.problems()))
+    wait_until("the new host waits", lambda: "gets no rules" in late.weft("status").stdout)
+    assert shop.http(url).status == 403 and shop.http(f"http://{late.ip4}:8080/", timeout=2).status != 200
+
+    done = third.weft("agree")
+    assert done.returncode == 0 and "default/nobody" in done.stdout, done
+    assert shop.http(url).status == 200
+    mesh.wait_service(shop, "http://late:8080/")

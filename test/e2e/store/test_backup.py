@@ -63,7 +63,7 @@ def test_a_backup_of_a_running_server_brings_it_back_after_a_crash(s):
     weft(s, "restore", backup, code=5, says="is open in another weft server: stop that one first")
     assert generation(s) == [2]
     s.kill()  # its log (-wal) stays beside the database
-    weft(s, "restore", backup, says="STRICT mode, policies, routes and sites are those of the backup")
+    weft(s, "restore", backup, says="1 later revision(s): hosts get the rules of the backup")
     check(s)
     s.start()
     assert generation(s) == [1]

@@ -1,13 +1,18 @@
-"""An agent does not follow a server whose database was replaced by an older copy, until weft restore."""
+"""After a restore or a snapshot, hosts keep their newer rules until the documents are back or an administrator agrees."""
 
+import json
 import shutil
 
 import pytest
 from conftest import APP
+from envoy import Envoy
+from fixtures.envoy_hosts import behind_envoy
 from mesh import Mesh, wait_until
+from sites import must
 
 URL = "http://web:8080/"
-PROBLEM = "the server's database is older than this host's state"
+BEHIND = "the server is behind"
+each_way = pytest.mark.parametrize("way", ["snapshot", "restore"])
 
 
 def deny(name, path):
@@ -17,129 +22,187 @@ def deny(name, path):
     )
 
 
+def serving(m, name, service):
+    host = m.host(name).service(service, 8080, protocol="http")
+    host.app(service, 8080, APP, NAME=name)
+    return host
+
+
 @pytest.fixture(scope="module")
 def mesh():
     with Mesh() as m:
         m.server()
-        web = m.host("web").service("web", 8080, protocol="http")
-        web.app("web", 8080, APP, NAME="web")
-        web.join()
+        serving(m, "web", "web").join(services="web")
+        serving(m, "api", "api").join(services="api,web")
         m.wait_service(m.host("shop").join(), URL)
         yield m
 
 
 @pytest.fixture
 def m(mesh):
-    """The database of `older` lacks the policy that denies /secret."""
+    """The copies lack the policy that denies /secret."""
     mesh.clear()
-    copy_database(mesh, "older")
+    make_copies(mesh)
     mesh.apply(deny("secret", "/secret"))
     assert is_denied(mesh, "/secret")
     yield mesh
-    restore(mesh)
+    agree(mesh)
 
 
-def copy_database(m, name):
+def make_copies(m):
+    (m.control.dir / "older.backup").unlink(missing_ok=True)
+    must(m.control.weft("backup", "older.backup"))
     m.server_process.stop()
-    folder = m.control.dir / name
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir()
-    for file in m.control.state.glob("weft.db*"):
-        shutil.copy(file, folder)
+    shutil.rmtree(m.control.dir / "older", ignore_errors=True)
+    shutil.copytree(m.control.state, m.control.dir / "older")
     m.start_server()
 
 
-def put_back(m, name):
+def go_back(m, way):
     m.server_process.stop()
-    for file in m.control.state.glob("weft.db-*"):
-        file.unlink()
-    for file in (m.control.dir / name).iterdir():
-        shutil.copyfile(file, m.control.state / file.name)
+    shutil.rmtree(m.control.state)
+    if way == "snapshot":
+        shutil.copytree(m.control.dir / "older", m.control.state)
+    else:
+        must(m.control.weft("restore", "older.backup"))
     m.start_server()
 
 
-def restore(m):
-    backup = m.control.dir / "now.backup"
-    backup.unlink(missing_ok=True)
-    assert m.control.weft("backup", backup).returncode == 0
-    m.server_process.stop()
-    done = m.control.weft("restore", backup)
-    assert done.returncode == 0, done.stderr
-    m.start_server()
+def agree(m):
+    must(m.control.weft("agree"))
     m.wait_synced()
 
 
-def is_denied(m, path):
-    return m["shop"].http(URL + path[1:]).status == 403
+def is_denied(m, path, url=URL):
+    return m["shop"].http(url + path[1:]).status == 403
 
 
-def wait_refused(m):
-    """Wait until web has refused the server's newest revision."""
-
-    def has_refused():
-        (web,) = [h for h in m.api("GET", "/v1/status")[1]["hosts"] if h["name"] == "web"]
-        return "lacks revision" in web.get("refused", "") and web["wanted"] == m.revision()
-
-    wait_until("web refuses the revision", has_refused)
+def problems(m):
+    return " ".join(m.api("GET", "/v1/status")[1]["problems"])
 
 
-def test_an_older_database_is_refused_until_it_is_restored(m):
+def wait_says(m, words):
+    wait_until(f"the server says: {words}", lambda: words in problems(m), 20)
+
+
+@each_way
+def test_hosts_keep_their_rules_until_an_administrator_agrees(m, way):
     web, revision = m["web"], m.revision()
-    put_back(m, "older")
-    wait_refused(m)
-    assert is_denied(m, "/secret") and web.status()["revision"] == revision
+    go_back(m, way)
+    wait_says(m, "would open default/web:8080 (AuthorizationPolicy default/secret no longer applies)")
+    assert "would change AuthorizationPolicy default/secret (missing on the server)" in problems(m)
     for host in (web, m.control):
         done = host.weft("status")
-        assert done.returncode == 1 and PROBLEM in done.stdout and "weft restore" in done.stdout, done
+        assert done.returncode == 1 and "behind" in done.stdout and "weft agree" in done.stdout, done
 
     for i in range(2):  # the same number as the agent's, then a higher one
         m.apply(deny(f"other{i}", f"/other{i}"), sync=False)
-        wait_refused(m)
+    wait_says(m, "AuthorizationPolicy default/other1 (only on the server)")
     assert m.revision() > revision == web.status()["revision"]
+    assert m.control.weft("delete", "ap", "other1", "--wait").returncode == 4
+    assert "would open:\n  default/" in must(m.control.weft("agree", "--dry-run"))
     assert is_denied(m, "/secret") and not is_denied(m, "/other0")
 
-    restore(m)
+    assert "default/secret refuses less" in must(m.control.weft("agree"))
     assert not is_denied(m, "/secret") and is_denied(m, "/other0")
-    assert PROBLEM not in web.weft("status").stdout + m.control.weft("status").stdout
+    assert BEHIND not in problems(m)
+    assert len(m.api("GET", "/v1/audit?action=agree&limit=1")[1]["items"]) == 1
 
 
-def test_an_agent_that_was_stopped_while_the_numbers_passed_its_own_refuses_too(m):
-    web, revision = m["web"], m.revision()
-    web.agent.stop()
-    copy_database(m, "newer")
-    put_back(m, "older")
-    for i in range(2):
-        m.apply(deny(f"other{i}", f"/other{i}"), sync=False)
-    web.start_agent()
-    wait_refused(m)
-    assert m.revision() > revision == web.status()["revision"]
-    wait_until("the policy is in force", lambda: is_denied(m, "/secret"))
+@each_way
+def test_the_missing_documents_end_the_hold_and_until_then_instances_are_followed(m, way):
+    api = m["api"]
+    go_back(m, way)
+    wait_says(m, "would open")
+    m.wait_service(m["shop"], "http://api:8080/")  # it may be the first call
+    must(m["web"].weft("drain", "web"))
+    wait_until("callers learn of it", lambda: m["shop"].http(URL).status == 503)
+    must(m["web"].weft("undrain", "web"))
+    m.wait_service(m["shop"], URL)
+    assert is_denied(m, "/secret") and is_denied(m, "/secret", "http://api:8080/") and BEHIND in problems(m)
 
-    put_back(m, "newer")
+    m.apply(deny("secret", "/secret"))
+    assert BEHIND not in problems(m) and api.weft("status").returncode == 0 and is_denied(m, "/secret")
+
+
+def test_a_restored_server_waits_for_a_host_that_is_away(m):
+    web, api, shop = m["web"], m["api"], m["shop"]
+    m.server_process.stop()
+    for host in (web, api, shop):
+        host.agent.stop()
+    for name in ("state.json", "stamp.json"):
+        (api.state / "agent" / name).unlink()
+    go_back(m, "restore")
+    api.start_agent(ready=False)
+    wait_says(m, "waits for a report of")
+    wait_until("it knows why", lambda: "gets no rules" in api.weft("status").stdout, 20)
+    for host in (web, shop):
+        host.start_agent()
+    wait_says(m, BEHIND)
+    assert "gets no rules" in api.weft("status").stdout and is_denied(m, "/secret")
+
+
+@each_way
+def test_without_a_loss_no_step_is_needed(m, way):
+    make_copies(m)
+    go_back(m, way)
     m.apply(deny("later", "/later"))
-    assert is_denied(m, "/secret") and is_denied(m, "/later")
-    assert PROBLEM not in web.weft("status").stdout
+    assert is_denied(m, "/secret") and is_denied(m, "/later") and "behind" not in problems(m)
 
 
-def test_a_restore_takes_agents_back_to_a_lower_revision(m):
-    revision = m.revision()
-    put_back(m, "older")
-    restore(m)
-    assert m["web"].status()["revision"] < revision and not is_denied(m, "/secret")
-
-
-def test_an_agent_does_not_return_to_the_epoch_before_a_restore(m):
-    web = m["web"]
-    restore(m)
-    put_back(m, "older")
-    for _ in range(2):  # the second time, it knows from its files
-        wait_until("web refuses", lambda: "from before a restore or recovery" in web.weft("status").stdout)
-        assert "weft join NEW-TOKEN --again" in web.weft("doctor").stdout
-        wait_until("the policy is in force", lambda: is_denied(m, "/secret"))
-        web.agent.stop()
-        web.start_agent()
-    restore(m)
+def test_a_restore_over_the_database_stops_before_it_opens_access(m):
+    m.server_process.stop()
+    done = m.control.weft("restore", "older.backup")
+    assert done.returncode == 5 and "AuthorizationPolicy default/secret is deleted" in done.stderr, done
+    must(m.control.weft("restore", "older.backup", "--open-access"))
+    m.start_server()
+    m.wait_synced()
     assert not is_denied(m, "/secret")
+
+    m.apply(deny("secret", "/secret"))
+    go_back(m, "snapshot")  # from before the restore
+    wait_says(m, "would open default/web:8080")
+    assert is_denied(m, "/secret")
+    agree(m)
+    assert not is_denied(m, "/secret")
+
+
+def test_a_host_with_an_invented_stamp_holds_up_the_mesh_for_one_command():
+    with Mesh() as m:
+        m.server()
+        host = m.host("liar").join()
+        m.apply(deny("secret", "/secret"))
+        file = host.state / "agent" / "stamp.json"
+        for revision in (1000, 2000):
+            host.agent.stop()
+            epoch, _, at, *rest = json.loads(file.read_text())["stamp"].split("/")
+            file.write_text(json.dumps({"stamp": "/".join([epoch, str(revision), str(int(at) + 10**9), *rest])}))
+            host.start_agent()
+            if revision == 1000:
+                wait_says(m, BEHIND)
+                agree(m)
+        m.apply(deny("later", "/later"))
+        assert BEHIND not in problems(m)
+
+
+@pytest.mark.takes_long
+@pytest.mark.parametrize("api", ["grpc", "rest"])
+def test_an_envoy_keeps_its_rules(api):
+    with Mesh() as m:
+        m.server()
+        Envoy(behind_envoy(m.host("web"), "web", 8080, "http").join(start=False), api).wait()
+        m.wait_service(m.host("shop").join(), URL)
+        make_copies(m)
+        m.apply(deny("secret", "/secret"))
+        wait_until("the policy is in force", lambda: is_denied(m, "/secret"))
+        wait_until("the agent knows the revision", lambda: m["shop"].status()["revision"] == m.revision())
+        go_back(m, "restore")
+        wait_until("Envoy is held", lambda: BEHIND in m.api("GET", "/v1/hosts/web")[1].get("refused", ""), 40)
+        assert "not compared, so more may open on:\n  web" in must(m.control.weft("agree", "--dry-run"))
+        assert m.control.weft("apply", "-f", "-", "--wait", text=deny("other", "/other")).returncode == 4
+        assert is_denied(m, "/secret") and not is_denied(m, "/other") and m["shop"].http(URL).status == 200
+        agree(m)
+        wait_until("it has the server's rules", lambda: is_denied(m, "/other") and not is_denied(m, "/secret"))
 
 
 def test_a_host_is_told_that_a_restored_server_has_a_former_root():
