@@ -1,9 +1,12 @@
 /* weft agree: give up the newer rules of hosts, for those of a server that is behind. */
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
-#include "cmd/operation/change_wait.h"
+#include "cmd/cli/screen.h"
+#include "cmd/cli/tell.h"
+#include "mesh/base/map.h"
 
-#define WAIT_MS 120000
+#define WAIT_MS 60000
+#define POLL_MS 250
 
 static void print_list(const struct node *answer, const char *member, const char *title)
 {
@@ -31,15 +34,55 @@ static void print_answer(const struct node *answer, bool is_dry_run)
                 STR_ARG(node_text(answer, "revision")));
 }
 
-/* The agents connect again, so those that were connected are waited for while they are away. */
-static int wait_for_hosts(struct call *c)
-{
-    struct node *change = node_new(&c->arena, NODE_MAP);
+/* ---- waiting ---- */
 
-    node_set(change, STR("revision"), node_copy(&c->arena, node_get(c->root, STR("revision"))));
-    node_set(change, STR("hosts"), node_copy(&c->arena, node_get(c->root, STR("connectedHosts"))));
-    return change_wait_for_part(c->args, change, WAIT_MS, true);
+/* An Envoy that reads files has the revision before its next export, and is not waited for. */
+static bool has_rules(const struct node *host)
+{
+    return node_is_true(host, "inSync") ||
+           (node_uint(host, "revision") > 0 && !node_get(host, STR("refused")) &&
+            node_uint(host, "revision") == node_uint(host, "wanted"));
 }
+
+/* Removes from `missing` the hosts that have the rules, or are gone. Returns -1, or an exit code. */
+static int poll_hosts(const struct args *a, struct map *missing)
+{
+    struct map left = {0};
+    struct call c;
+    int code;
+
+    call_init(&c, a);
+    code = call_ask(&c, "GET", STR("/v1/hosts"), "application/json", "application/json", STR_NONE);
+    if (code >= 0)
+        return call_done(&c, code);
+    for (const struct node *n = node_first(c.root, "items"); n; n = n->next) {
+        if (map_get(missing, node_text(n, "name")) && !has_rules(n))
+            map_put(&left, node_text(n, "name"), missing);
+    }
+    map_done(missing);
+    *missing = left;
+    return call_done(&c, -1);
+}
+
+static int wait_for_hosts(const struct args *a, const struct node *answer)
+{
+    const int64_t end_ms = screen_now_ms() + WAIT_MS;
+    struct map missing = {0};
+    int code;
+
+    for (const struct node *n = node_first(answer, "connectedHosts"); n; n = n->next)
+        map_put(&missing, n->text, &missing);
+    while ((code = poll_hosts(a, &missing)) < 0 && missing.count > 0 && screen_now_ms() < end_ms &&
+           call_pause(a, POLL_MS))
+        continue;
+    if (code < 0 && missing.count > 0)
+        code = tell_error(a, EXIT_TIMEOUT, "%zu host(s) do not have the rules yet; see weft status",
+                          missing.count);
+    map_done(&missing);
+    return code < 0 ? EXIT_DONE : code;
+}
+
+/* ---- the command ---- */
 
 static int agree_run(const struct args *a)
 {
@@ -54,8 +97,7 @@ static int agree_run(const struct args *a)
         return call_done(&c, code);
     if (!output_response(a, &c.body))
         print_answer(c.root, is_dry_run);
-    return call_done(&c,
-                     is_dry_run || !node_is_true(c.root, "held") ? EXIT_DONE : wait_for_hosts(&c));
+    return call_done(&c, is_dry_run ? EXIT_DONE : wait_for_hosts(a, c.root));
 }
 
 static const struct flag flags[] = {

@@ -259,7 +259,7 @@ void session_pong(struct session *x)
         session_send_empty(x, MESSAGE_PONG);
         return;
     }
-    buf_init(&b, 100);
+    buf_init(&b, 512);
     w = message_begin(&b, MESSAGE_PONG);
     json_uint(&w, "revision", revision);
     session_write_stamp(x, revision, &w);

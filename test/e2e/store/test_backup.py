@@ -63,7 +63,9 @@ def test_a_backup_of_a_running_server_brings_it_back_after_a_crash(s):
     weft(s, "restore", backup, code=5, says="is open in another weft server: stop that one first")
     assert generation(s) == [2]
     s.kill()  # its log (-wal) stays beside the database
-    weft(s, "restore", backup, says="1 later revision(s): hosts get the rules of the backup")
+    weft(s, "restore", backup, code=5, says="ServiceEntry default/d changes back")
+    assert not kept(s)
+    weft(s, "restore", backup, "--open-access", says="1 later revision(s): hosts get the rules of the backup")
     check(s)
     s.start()
     assert generation(s) == [1]
@@ -109,7 +111,7 @@ def test_a_plain_copy_of_the_database_is_restored_beside_the_authority(s):
     put(s, 2)
     s.kill()
     before = files_of(s.state / "ca")
-    weft(s, "restore", s.dir / "plain.db", says="the authority stays as it was")
+    weft(s, "restore", s.dir / "plain.db", "--open-access", says="the authority stays as it was")
     assert files_of(s.state / "ca") == before
     s.start()
     assert generation(s) == [1]
@@ -134,12 +136,12 @@ def test_a_restore_that_is_cut_short_anywhere_is_repeated_and_loses_nothing(s):
     shutil.copytree(s.state, before)
     for number in range(1, 500):
         s.disk.kill_at(number, KILL_BEFORE, RENAME)
-        done = s.weft("restore", backup)
+        done = s.weft("restore", backup, "--open-access")
         s.disk.heal()
         if done.returncode == 0:
             break
         assert done.returncode == -9, done.stderr
-        weft(s, "restore", backup)
+        weft(s, "restore", backup, "--open-access")
         weft(s, "restore", kept(s)[0])
         s.start()
         assert generation(s) == [2], f"cut short at {number}"
@@ -177,13 +179,13 @@ def test_a_restore_does_not_bring_back_whom_a_provider_admitted(s):
     put_provider(s, "added", "sre")
     put(s, 2)
     s.kill()
-    said = weft(s, "restore", backup, says="changed   IdentityProvider istio-system/deleted")
+    said = weft(s, "restore", backup, "--open-access", says="changed   IdentityProvider istio-system/deleted")
     assert "/same" not in said and "another root" not in said
     weft(s, "server", "check")
     s.start()
     assert (providers(s), generation(s)) == ({"changed": "sre", "same": "all"}, [1])
     s.kill()
-    weft(s, "restore", kept(s)[0])
+    weft(s, "restore", kept(s)[0], "--open-access")
     s.start()
     assert (providers(s), generation(s)) == ({"added": "sre", "changed": "sre", "same": "all"}, [2])
     s.kill()
