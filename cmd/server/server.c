@@ -592,6 +592,7 @@ static const struct flag restore_flags[] = {
     {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
     {"state-dir",  0, FLAG_TEXT, "DIR",
      "Database and CA, if there is no server.ini yet (default: as in the backup)."          },
+    {"open-access", 0, FLAG_SWITCH, NULL, "Also undo later changes that took access away."},
     {"force", 0, FLAG_SWITCH, NULL, "Restore although another server of the mesh is running."},
     SERVER_OWNER_FLAG,
 };

@@ -65,7 +65,7 @@ struct xds_stream {
     xds_find_fn *find;
     xds_each_fn *each;
     void *arg;
-    size_t scale; /* of the limits */
+    size_t scale;  /* of the limits */
     unsigned held; /* bits by type */
     struct str node, metadata, zone;
     struct subscription of[XDS_TYPES];

@@ -4,8 +4,8 @@
  *     close       the server closes the session
  *     restart     the agent ends, and starts from what it has saved
  *
- * Within an epoch the revision never goes back. The agent always starts again, and then has the
- * resources that it had.
+ * Within an epoch the revision never goes back, unless a server has said `agreed`. The agent always
+ * starts again, and then has the resources that it had.
  */
 #include "test/fuzz/isolation.h"
 
@@ -13,7 +13,7 @@
 
 #define STARTS_MAX 3
 
-static bool is_restarting;
+static bool is_restarting, may_have_agreed;
 static char saved_sum[RESOURCE_SUM_HEX];
 
 static void find_held_sum(char out[RESOURCE_SUM_HEX])
@@ -29,6 +29,9 @@ static void take_step(struct str step)
     const struct str epoch = arena_str(&host.steps.arena, str_from(host.state->epoch));
     const uint64_t revision = host.state->revision;
 
+    /* Escapes and the patterns of steps may spell it too. */
+    may_have_agreed |= str_contains(step, "agreed") || str_contains(step, "\\u") ||
+                       str_contains(step, "<<") || str_starts(step, STR("raw"));
     if (step_is(&step, "raw")) {
         remote_send(&host.session, step);
         host_pass(1);
@@ -38,7 +41,8 @@ static void take_step(struct str step)
     } else {
         host_step(step);
     }
-    CHECK(host.state->revision >= revision || !str_eq(epoch, str_from(host.state->epoch)));
+    CHECK(may_have_agreed || host.state->revision >= revision ||
+          !str_eq(epoch, str_from(host.state->epoch)));
 }
 
 static void play(void)
@@ -63,7 +67,7 @@ static void play(void)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     host_open(data, size);
-    is_restarting = false;
+    is_restarting = may_have_agreed = false;
     for (int i = 0; i == 0 || (is_restarting && i < STARTS_MAX); i++)
         CHECK_INT(host_run(play), EXIT_DONE);
     host_close();

@@ -92,7 +92,8 @@ void documents_apply_difference(const struct model *from, const struct model *to
     submit_if(from->has_alias, to->has_alias, alias());
     for (enum service_id s = SHOP; s < SERVICES; s++) {
         submit_if(from->services[s].is_strict, to->services[s].is_strict, strict(s));
-        submit_if(from->services[s].policy, to->services[s].policy, allow(s, to->services[s].policy));
+        submit_if(from->services[s].policy, to->services[s].policy,
+                  allow(s, to->services[s].policy));
         submit_if(from->services[s].has_site, to->services[s].has_site, site(s));
         submit_if(from->services[s].uses_unhealthy, to->services[s].uses_unhealthy, min_health(s));
     }

@@ -23,7 +23,8 @@ static void serve(void *arg)
         char request[64];
 
         if (sim_read(fd, request, sizeof(request)) > 0 && model.is_strict)
-            report_finding("stranger-arrives", "a call to a host that has joined reaches its program");
+            report_finding("stranger-arrives",
+                           "a call to a host that has joined reaches its program");
         sim_close(fd);
     }
 }

@@ -28,7 +28,7 @@ bool mesh_takes_commands(enum host_id h);
 /* Run a command of weft to its end. Spaces separate its words, except within single quotes. */
 struct command_result mesh_run(enum host_id h, const char *command);
 struct process *mesh_start_on(struct host *host, const char *command); /* does not wait */
-void mesh_kill_command(void); /* from another thread */
+void mesh_kill_command(void);                                          /* from another thread */
 /* As mesh_run(); a failure is a finding. Returns the output. */
 const char *mesh_require(enum host_id h, const char *command);
 /* Returns the output, or NULL if it fails. It is left out of the transcript. */

@@ -94,7 +94,8 @@ static enum outcome outcome_of(const struct model *m, enum service_id service)
 
         if (!x)
             continue;
-        if (m->faults[h] == FAULT_PAUSED || m->lacks_rules[h] || (m->faults[h] && service == DB && !x->is_standby) ||
+        if (m->faults[h] == FAULT_PAUSED || m->lacks_rules[h] ||
+            (m->faults[h] && service == DB && !x->is_standby) ||
             (build_of(x) == BUILD_BAD && !x->is_drained && !x->has_failed_deploy))
             return OUTCOME_ANY;
         if (outcome != OUTCOME_SERVED)
@@ -151,7 +152,8 @@ static struct promise promise_stranger(const struct model *m, const struct route
         return promise_former_port(m, x, &x->programs[r->port]);
     if (model_is_guarded(m, x->service))
         return refused("stranger-arrives", "stranger-keeps-stream");
-    return takes_calls(x) && !model_is_stale(m, x) && !m->faults[r->host] && !m->lacks_rules[r->host]
+    return takes_calls(x) && !model_is_stale(m, x) && !m->faults[r->host] &&
+                   !m->lacks_rules[r->host]
                ? served("plain-call-fails")
                : any;
 }

@@ -1,5 +1,5 @@
-/* Going back in time: backups, restores, snapshots and rollbacks. The model keeps the documents that
- * are in force, which lose a restriction only by a command that says so. */
+/* Going back in time: backups, restores, snapshots and rollbacks. The model keeps the documents
+ * that are in force, which lose a restriction only by a command that says so. */
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>

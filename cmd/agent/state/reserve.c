@@ -209,7 +209,8 @@ static void read_services(const struct reserve *r, const struct map *keys, struc
     struct buf text;
     struct str lines = read_newest(r, &text), line, key;
     /* The configuration of another epoch may have been taken back by a restore. */
-    const bool is_current = str_next(&lines, '\n', &line) && str_eq(line, str_from(r->agent->epoch));
+    const bool is_current =
+        str_next(&lines, '\n', &line) && str_eq(line, str_from(r->agent->epoch));
 
     while (is_current && str_next(&lines, '\n', &line)) {
         if (str_cut(&line, ' ', &key) && map_get(keys, key) && read_line(line, to))

@@ -10,11 +10,11 @@
 #define UPLINK_OUTAGE_MS 5000 /* a shorter time without a session is no outage */
 
 struct uplink {
-    bool is_up;           /* a server has answered the hello */
-    bool is_diverged;     /* that server may be behind its hosts, and the agent takes no rules of it */
-    int64_t down_ms;      /* loop time since which there has been no session */
-    int64_t back_ms;      /* loop time at which the last outage has ended, or 0 */
-    char problem[256];    /* why the session is down; "" while nothing has failed */
+    bool is_up;        /* a server has answered the hello */
+    bool is_diverged;  /* that server may be behind its hosts, and the agent takes no rules of it */
+    int64_t down_ms;   /* loop time since which there has been no session */
+    int64_t back_ms;   /* loop time at which the last outage has ended, or 0 */
+    char problem[256]; /* why the session is down; "" while nothing has failed */
     char clock_skew[256]; /* a sentence about a skew that breaks certificates, or "" */
     bool is_registering;  /* no server has answered the last change of the services yet */
     char refusals[2048];  /* of its last answer: a line "NAMESPACE/NAME: why" for each */

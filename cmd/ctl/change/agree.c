@@ -44,7 +44,7 @@ static bool has_rules(const struct node *host)
             node_uint(host, "revision") == node_uint(host, "wanted"));
 }
 
-/* Removes from `missing` the hosts that have the rules, or are gone. Returns -1, or an exit code. */
+/* Keeps in `missing` the hosts that still lack the rules. Returns -1, or an exit code. */
 static int poll_hosts(const struct args *a, struct map *missing)
 {
     struct map left = {0};

@@ -76,13 +76,22 @@ static void add_sentence(struct finder *f, struct str who, struct str cause, str
         ->is_sentence = true;
 }
 
+/* Then no host has the newest revision, and the server's problem says all about it. */
+static bool is_held(const struct finder *f)
+{
+    return contains(f->status, "problemCodes", STR("server-diverged"));
+}
+
 /* Add the problems that a server or a host reports. Old ones send no codes. */
 static void add_reported(struct finder *f, struct str who, const struct node *reporter)
 {
     const struct node *code = node_first(reporter, "problemCodes");
 
     for (const struct node *n = node_first(reporter, "problems"); n; n = n->next) {
-        add_sentence(f, who, status_problem_meaning(f->a, code ? code->text : STR_NONE), n->text);
+        const struct str name = code ? code->text : STR_NONE;
+
+        if (reporter == f->status || !is_held(f) || !str_eq(name, STR("server-diverged")))
+            add_sentence(f, who, status_problem_meaning(f->a, name), n->text);
         code = code ? code->next : NULL;
     }
 }
@@ -151,7 +160,7 @@ static void add_connection(struct finder *f, const struct node *host, bool is_en
                          "see systemctl status weft-agent and weft doctor there; if the machine is "
                          "gone: weft host remove %.*s",
                          STR_ARG(name)));
-    } else if (status_host_has_reason(host, HOST_BEHIND)) {
+    } else if (status_host_has_reason(host, HOST_BEHIND) && !is_held(f)) {
         add(f, arena_printf(a, "%.*s has not confirmed the newest revision yet", STR_ARG(name)),
             arena_printf(a, "if that lasts, see %s there",
                          is_envoy ? "Envoy's log" : "journalctl -u weft-agent"));
@@ -176,7 +185,7 @@ static void add_host(struct finder *f, const struct node *host)
     add_connection(f, host, is_envoy);
     if (host_refuses_only_ports(host))
         add_taken_ports(f, host);
-    else if (status_host_has_reason(host, HOST_REFUSES_REVISION))
+    else if (status_host_has_reason(host, HOST_REFUSES_REVISION) && !is_held(f))
         add(f,
             arena_printf(a, "%.*s refuses the newest revision: %.*s", STR_ARG(name),
                          STR_ARG(node_text(host, "refused"))),

@@ -300,6 +300,10 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/revisions/{revision}/confirm", ACCESS_EDIT, api_confirm,
      .summary = "Keep a revision that awaits confirmation",
      .details = "An editor needs the namespace `*`."},
+    {"POST", "/v1/agree", ACCESS_ADMIN, api_agree,
+     .summary = "Give the hosts the older rules of a restored server", .query = api_agree_query,
+     .details = "`held` says whether the server has held back its rules. `changes` and `openings` "
+                "say what these do to the `newerHosts`."},
     {"GET", "/v1/callers", ACCESS_VIEW, api_list_callers,
      .summary = "List the mutual TLS callers of each service", .peer_query = PEER_QUERY_CALLERS,
      .details = "Each has its first and last day (`seen`). `unknown` lists the hosts that have "

@@ -353,6 +353,17 @@ GET /v1/gossip:
         hosts: integer
         key: (in use|being rotated)
         rotated: time
+POST /v1/agree:
+  200:
+    revision: integer
+    dryRun: boolean
+    held: boolean
+    newerHosts: string[]
+    uncomparedHosts: string[]
+    connectedHosts: string[]
+    changes: string[]
+    openings: string[]
+    incomplete: boolean
 POST /v1/gossip/enable:
   200: Zone
 POST /v1/gossip/disable:

@@ -15,6 +15,7 @@
 #include "cmd/server/provider/review.h"
 #include "cmd/server/publish/documents.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/session/hold.h"
 #include "cmd/server/session/plain_callers.h"
 #include "mesh/analysis/access_change.h"
 #include "mesh/base/limits.h"
@@ -217,6 +218,10 @@ static void check_set(struct server_state *s, struct change *x)
     review_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);
     renewal_warn_of_lost_names(x);
     old_agents_warn(x);
+    if (hold_is_on(s))
+        findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
+                     "no host gets this while the server may be behind its hosts")
+            ->hint = STR("weft status says what is missing");
 }
 
 /* The objects of the change are complete after this step. */

@@ -88,17 +88,17 @@ static void take_item(struct comparison *c, const struct node *item)
         return;
     kind = kind_find(kind_name);
     c->may_open |= kind && openings_depend_on(kind->id);
-    name = derivation_reword(publish_derivation(c->server->publish),
-                             arena_printf(&c->scratch, "%.*s %.*s", STR_ARG(kind_name), STR_ARG(name)),
-                             &c->scratch);
+    name = derivation_reword(
+        publish_derivation(c->server->publish),
+        arena_printf(&c->scratch, "%.*s %.*s", STR_ARG(kind_name), STR_ARG(name)), &c->scratch);
     add_sentence(&c->changes, arena_printf(&c->scratch, "%.*s (%s)", STR_ARG(name),
                                            !own      ? "missing on the server"
                                            : is_kept ? "differs"
                                                      : "only on the server"));
     if (own && node_is_true(item, "otherUsers"))
-        add_sentence(&c->openings, arena_printf(&c->scratch,
-                                                "%.*s: other passwords or client certificates",
-                                                STR_ARG(name)));
+        add_sentence(&c->openings,
+                     arena_printf(&c->scratch, "%.*s: other passwords or client certificates",
+                                  STR_ARG(name)));
     if (own && !is_kept && own->meta.kind->id == KIND_VIRTUAL_SERVICE &&
         ((const struct virtual_service *)own->spec)->gateways_count > 0)
         add_sentence(&c->openings,

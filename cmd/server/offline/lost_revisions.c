@@ -8,7 +8,7 @@
 #include "store/records/revision.h"
 
 /* Limit (Servers): Revisions that a restore gives up.
- * If exceeded: A host that still has an older one of them makes the server wait for `weft agree`. */
+ * If exceeded: If a host still has an older one of them, the server is behind. */
 #define TIMES_MAX 2048u
 
 /* ---- documents that decide on access ---- */

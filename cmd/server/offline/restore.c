@@ -328,10 +328,11 @@ static int check_openings(const struct restore *r, struct err *err)
     output_progress_clear();
     for (size_t i = 0; i < openings->count; i++)
         fprintf(stderr, "  with this backup, %.*s\n", STR_ARG(openings->items[i]));
-    return err_set(err, ERR_CONFLICT,
-                   "that may open access that was taken away after the backup; nothing was "
-                   "changed. To let those callers in, add --open-access. To undo one change, start the "
-                   "server and use weft rollback");
+    return err_set(
+        err, ERR_CONFLICT,
+        "that may open access that was taken away after the backup; nothing was "
+        "changed. To let those callers in, add --open-access. To undo one change, start the "
+        "server and use weft rollback");
 }
 
 static int write_fresh(struct restore *r, struct err *err)

@@ -206,7 +206,8 @@ static void check_start(struct hold *h)
         timer_in(&h->start_timer, START_POLL_MS);
         return;
     }
-    if (h->timer.at_ms && loop_now_ms(s->loop) < h->start_end_ms) { /* the last report may end the hold */
+    if (h->timer.at_ms &&
+        loop_now_ms(s->loop) < h->start_end_ms) { /* the last report may end the hold */
         timer_set(&h->start_timer, h->timer.at_ms + 1);
         return;
     }

@@ -20,7 +20,7 @@ enum { NOTE_EXAMINE = 1, NOTE_RETRY = 2 };
 static bool replaces(const struct hold_row *new, const struct hold_row *old)
 {
     if (old->reason == HOLD_PROVEN)
-        return new->reason == HOLD_PROVEN && new->at_ms >= old->at_ms;
+        return new->reason == HOLD_PROVEN &&new->at_ms >= old->at_ms;
     return new->reason != HOLD_NONE || old->reason != HOLD_NONE;
 }
 

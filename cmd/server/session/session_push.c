@@ -153,8 +153,7 @@ static void welcome(struct session *x)
     x->is_held = hold_is_on(s);
     x->has_rules = x->hello.epoch[0] != '\0';
     same = !x->is_held && x->report.row.reason == HOLD_NONE &&
-           str_eq(str_from(x->hello.epoch), epoch) &&
-           strcmp(x->hello.sum, held_sum(&x->held)) == 0;
+           str_eq(str_from(x->hello.epoch), epoch) && strcmp(x->hello.sum, held_sum(&x->held)) == 0;
     if (!same && x->report.row.reason == HOLD_NONE && session_may_be_behind(x)) {
         session_close(x, "this server may have older state than the agent");
         return;

@@ -41,6 +41,8 @@ static void send_servers(void *arg, struct session *x)
     struct json_writer w;
     struct buf b;
 
+    if (x->report.has_moved && hold_is_on(s)) /* the agent must not forget the later servers */
+        return;
     buf_init(&b, MESSAGE_BYTES + 2 * s->store_addresses.n);
     w = message_begin(&b, MESSAGE_SERVERS);
     json_strs(&w, "addresses", addresses,

@@ -3,6 +3,7 @@
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/jwt_signer.h"
+#include "cmd/server/session/hold.h"
 #include "cmd/server/upkeep/backup_folder.h"
 #include "cmd/server/upkeep/expiries.h"
 #include "cmd/server/upkeep/latest_backup.h"
@@ -224,7 +225,7 @@ static int64_t latest_wait_ms(const struct daily_backup *b)
 
     if (loop_now_ms(s->loop) < b->latest.paused_until_ms)
         return b->latest.paused_until_ms - loop_now_ms(s->loop);
-    if (store_is_stale(s->store))
+    if (store_is_stale(s->store) || hold_is_on(s) || hold_is_starting(s)) /* a copy may be newer */
         return SETTLE_MS;
     while (own + 1 < count && !servers[own].is_self)
         own++;

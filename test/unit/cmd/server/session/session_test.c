@@ -463,3 +463,88 @@ TEST(a_document_that_an_old_agent_cannot_follow_gets_a_warning)
     client_close(&old);
     server_close(&m);
 }
+
+/* ---- the hold ---- */
+
+static struct str member_of(struct server_world *m, struct client *c, const char *name)
+{
+    struct str rest = client_read(c), value;
+    size_t at;
+
+    CHECK(str_find(rest, arena_printf(&m->w.arena, "\"%s\":\"", name), &at));
+    rest = str_sub(rest, at + strlen(name) + 4, rest.n);
+    CHECK(str_cut(&rest, '"', &value));
+    return arena_str(&m->w.arena, value);
+}
+
+static void say_hello(struct server_world *m, struct client *c, struct str host, struct str members)
+{
+    dial(m, c, host);
+    say(c, arena_printf(&m->w.arena, "{\"type\":\"hello\",\"version\":\"1\",\"services\":[],%.*s}",
+                        STR_ARG(members))
+               .p);
+    PASS_UNTIL(m, has(c, "\"type\":\"welcome\""));
+}
+
+TEST(what_a_host_cannot_prove_holds_back_the_rules_until_one_agreement)
+{
+    static const struct {
+        const char *before, *after; /* the members of the hello, around the server's epoch */
+        bool holds;
+    } rows[] = {
+        {"\"stamp\":\"x/0/0\",\"epoch\":\"", "\"", false},
+        {"\"stamp\":\"x/y\",\"epoch\":\"", "\"", false},
+        {"\"revision\":9,\"epoch\":\"other", "\"", false}, /* it has joined another mesh */
+        {"\"revision\":9,\"epoch\":\"", "\"", true},
+        {"\"stamp\":\"x/9/5\",\"epoch\":\"", "\"", true},
+        {"\"stamp\":\"x/1/5\",\"epoch\":\"", "\"", true}, /* the number alone is known */
+        {"\"stamp\":\"x/9/5/7/ab/00\",\"epoch\":\"", "\"", true},
+        {"\"storeSeq\":99999,\"epoch\":\"", "\"", true},
+        {"\"epoch\":\"later\",\"left\":\"a,", ",\"", true},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct server_world m;
+        struct client c, joiner;
+        struct str host, members;
+
+        server_open(&m);
+        server_apply(&m, LIMIT_WITH(""));
+        host = server_add_host(&m, "one", "web");
+        members = arena_printf(&m.w.arena, "%s%s%s", rows[i].before, store_epoch(m.state.store),
+                               rows[i].after);
+        say_hello(&m, &c, host, members);
+        say_hello(&m, &joiner, server_add_host(&m, "new", "db"), STR("\"epoch\":\"\""));
+        server_pass(&m, QUIET_MS);
+        CHECK_INT(has(&c, "\"diverged\":true"), rows[i].holds);
+        CHECK_INT(has(&joiner, "\"type\":\"commit\""), !rows[i].holds);
+        client_close(&c);
+        client_close(&joiner);
+
+        CHECK_INT(hold_agree(&m.state, NULL, &m.w.err), 0);
+        server_pass(&m, QUIET_MS);
+        say_hello(&m, &c, host, members);
+        CHECK(!hold_is_on(&m.state));
+        CHECK_INT(has(&c, "\"agreed\":true"), rows[i].holds);
+        client_close(&c);
+        server_close(&m);
+    }
+}
+
+TEST(an_agent_gets_the_stamp_of_a_revision_that_does_not_concern_it)
+{
+    struct server_world m;
+    struct client c;
+
+    server_open(&m);
+    greet(&m, &c, server_add_host(&m, "one", "web"), HELLO(""));
+    say(&c, "{\"type\":\"ack\",\"seq\":1}");
+    ping(&m, &c);
+    buf_clear(&c.in);
+    server_apply(&m, LIMIT_WITH(""));
+    server_pass(&m, QUIET_MS);
+    CHECK(has(&c, "\"type\":\"pong\",\"revision\":1") && !has(&c, "commit"));
+    CHECK(text_has(member_of(&m, &c, "stamp"), str_cstr(session_head_digest(&m.state))));
+    client_close(&c);
+    server_close(&m);
+}
