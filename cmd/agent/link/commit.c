@@ -148,8 +148,7 @@ void commit_on_welcome(struct link *l, const struct node *msg)
     if (loop_now_ms(l->agent->loop) - l->uplink.down_ms >= UPLINK_OUTAGE_MS)
         l->uplink.back_ms = loop_now_ms(l->agent->loop);
     proxy_set_has_server(l->agent->proxy, true);
-    if (!node_is_true(msg, "reset") ||
-        l->hold.is_on) /* else once we agree: not everything again and again */
+    if (!node_is_true(msg, "reset") || l->hold.is_on) /* else after the commit, which may fail */
         backoff_reset(&l->backoff);
     l->uplink.problem[0] = 0;
     log_info("server connected server=%s in_sync=%d", l->server_name, !node_is_true(msg, "reset"));

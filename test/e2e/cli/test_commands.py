@@ -394,7 +394,7 @@ def test_every_command_that_prints_has_json(table, s):
             get ap, describe ap/a, history, show 1, delete ap/a --confirm 1h, confirm, revert 1 --dry-run,
             rollback 1 --open-access, token list, operator list, whoami, context list,
             gossip enable a/b, gossip list, gossip rotate a/b,
-            gossip disable a/b, host crl, server list, publish,
+            gossip disable a/b, host crl, server list, publish, agree,
             host grant web api, host revoke web api, host drain web --force, host undrain web, backup three.backup,
             host bundle b b.bundle --address 192.0.2.1, host rename b c, host eject c,
             host bundle d d.bundle --address 192.0.2.2,

@@ -232,6 +232,7 @@ def go_back(m, how, saved):
         shutil.rmtree(m.control.state)
         saved.rename(m.control.state)
     m.start_server()
+    run(m, "agree")  # hosts that are cut off cannot report to a restored server
 
 
 @pytest.mark.parametrize("how", ["restore", "snapshot"])
