@@ -14,6 +14,7 @@
 #include "cmd/server/change/change_log.h"
 #include "cmd/server/change/change_queue.h"
 #include "cmd/server/envoy/envoys.h"
+#include "cmd/server/explain/kept_rules.h"
 #include "cmd/server/hosts/deploy_turns.h"
 #include "cmd/server/hosts/ejections.h"
 #include "cmd/server/hosts/gossip_zones.h"
@@ -102,6 +103,7 @@ int server_parts_open(struct server_parts *p, struct err *err)
     s->sessions = s->providers ? sessions_new(s, err) : NULL;
     if (!s->sessions)
         return -1;
+    hold_set_examiner(s, kept_rules_examine);
     api->server = s;
     api_add_drain_route(api, &p->drain_route);
     api->forwarding = forwarding_new(api, api_handle);

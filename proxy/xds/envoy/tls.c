@@ -14,7 +14,7 @@
 #include "mesh/base/text.h"
 #include "mesh/snapshot/tls_rules.h"
 
-#define MESH_ROOTS   STR("roots")
+#define MESH_ROOTS   STR(ENVOY_MESH_ROOTS)
 #define CERTIFICATES "tls_certificate_sds_secret_configs[]"
 #define AUTHORITIES  "combined_validation_context.validation_context_sds_secret_config"
 #define VALIDATION   "combined_validation_context.default_validation_context"
