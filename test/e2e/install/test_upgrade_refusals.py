@@ -88,6 +88,7 @@ def test_a_gateway_with_the_proxy_protocol_is_refused_until_its_balancer_is_list
 def test_upgrade_check_refuses_until_the_level_is_raised(monkeypatch):
     new = binary()
     people = "Programs with a person's account call from a host that has a service"
+    accepted = ("", [people]), ("", [])
 
     def check(host):
         done, text = host.run(new, "upgrade", "check", "-o", "json"), host.run(new, "upgrade", "check")
@@ -107,7 +108,7 @@ def test_upgrade_check_refuses_until_the_level_is_raised(monkeypatch):
     with Mesh() as m:
         control = m.server()
         web = m.host("web").service("web", 8080, protocol="http").join().settle()
-        assert check(control) == check(web) == ("", [people])
+        assert (check(control), check(web)) == accepted
         for keys in {"compatibility_level": None}, {"compatibility_level": "0.6"}:
             restart(**keys)
             refusal, outages = check(control)
@@ -116,7 +117,7 @@ def test_upgrade_check_refuses_until_the_level_is_raised(monkeypatch):
         set_keys(control, "server.ini", compatibility_level="0.7")
         assert "still runs with compatibility level 0.6" in check(control)[0]
         restart(direct_grpc=None)
-        wait_until("all accept", lambda: check(control) == check(web) == ("", [people]))
+        wait_until("all accept", lambda: (check(control), check(web)) == accepted)
         restart(direct_grpc="false")
         assert "has direct_grpc = false" in check(control)[0]
         wait_until("the host refuses", lambda: LOW_AGENT in check(web)[0])

@@ -233,6 +233,7 @@ SIMULATED(sockdiag_find);
 SIMULATED(sockdiag_find_marked);
 SIMULATED(sockdiag_refresh);
 SIMULATED(sockdiag_has_listener);
+SIMULATED(sockdiag_find_listener);
 SIMULATED(sockdiag_read_queue);
 SIMULATED(sockdiag_destroy);
 #endif

@@ -131,9 +131,11 @@ static int apply(void *backend, const struct capture_plan *p, enum capture_state
     static const char *const access_names[] = {"open", "guarded", "closed", "held"};
     struct host *h = ((struct table *)backend)->host;
 
-    if (p->takes_all || p->block_count || p->port_count || p->bridge_count || p->caller_count)
+    if (p->takes_all || p->block_count || p->port_count || p->bridge_count)
         system_lacks("a part of this plan of capture");
     h->rules = *p;
+    h->rules.callers = NULL; /* no SYN names its user, so the agent looks each one up */
+    h->rules.caller_count = 0;
     h->rules.services = copy(p->services, p->service_count * sizeof(*p->services));
     h->rules.inbound = copy(p->inbound, p->inbound_count * sizeof(*p->inbound));
     h->rules.listeners = copy(p->listeners, p->listener_count * sizeof(*p->listeners));

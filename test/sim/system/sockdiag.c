@@ -105,6 +105,16 @@ int sim_sockdiag_has_listener(struct sockdiag *d, const struct addr *at, struct 
     return socket_find(current->process->host, SOCK_STREAM, at) != NULL;
 }
 
+int sim_sockdiag_find_listener(struct sockdiag *d, const struct addr *at,
+                               struct sockdiag_socket *out, struct err *err)
+{
+    const struct socket *s = socket_find(current->process->host, SOCK_STREAM, at);
+
+    if (s)
+        *out = describe(s);
+    return s != NULL;
+}
+
 int sim_sockdiag_read_queue(struct sockdiag *d, const struct addr *at, uint16_t from_port,
                             struct sockdiag_queue *out, struct err *err)
 {
