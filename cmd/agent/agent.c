@@ -442,7 +442,6 @@ static int load_state(struct agent *a, struct err *err)
     arena_init(&arena);
     findings_init(&f, &arena);
     resources_init(&r);
-    revoked_hosts_restore(&a->state); /* before anything is served */
     if (cache_load(&a->state, &r, &epoch, &revision, &arena, err) == 0) {
         bool has_changed = coverage_begin_load(a->state.coverage);
 
@@ -601,6 +600,7 @@ static int open_member(struct agent *a, struct err *err)
     a->parts.health = health_new(&a->state, a->parts.drains);
     unreachable_file_load(&a->state);
     transition_load(a->state.transition);
+    revoked_hosts_restore(&a->state); /* before anything is served */
     if (!handover_is_taking(a->handover))
         cache_distrust_outdated(&a->state);
     if (load_stored(a, err))

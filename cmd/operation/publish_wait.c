@@ -433,6 +433,11 @@ static int check_restrictions(struct site_wait *w)
                    "its backend accepts callers outside the mesh; refuse them with: weft secure "
                    "%.*s -n %.*s",
                    STR_ARG(node_text(b, "service")), STR_ARG(node_text(b, "namespace")));
+    if (w->away.n && node_first(w->site, "restrictions"))
+        return say(w, EXIT_FINDINGS,
+                   "these hosts of the gateway are not connected, and may serve it without its "
+                   "restrictions: %s; see weft status",
+                   buf_cstr(&w->away));
     if (w->is_login_incomplete)
         return say(w, EXIT_FINDINGS,
                    OWN_PATH_OF_LOGIN " reaches the service without a login; for oauth2-proxy, give "

@@ -258,7 +258,9 @@ static int open_ca(struct server_state *s, const char *dir, struct err *err)
         s->ca = authority_row_open(s->store, dir, secret_str(&passphrase), err);
     s->has_ca_passphrase = passphrase.buf.n > 0;
     if (s->ca && s->has_ca_passphrase && authority_row_protect(s->store, dir, STR_NONE, secret_str(&passphrase), &changed, &unchanged))
-        log_warn("a key of the certificate authority is stored without its passphrase: %s", unchanged.text);
+        problem_keep_on(STR("passphrase"), PROBLEM_AUTHORITY_FILES_OUTDATED,
+                        "a key of the certificate authority may be stored without its passphrase (%s): correct that, and restart the server",
+                        unchanged.text);
     if (changed) {
         log_info("keys of the certificate authority are encrypted now keys=%zu", changed);
         ca_close(s->ca);

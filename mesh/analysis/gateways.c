@@ -6,6 +6,7 @@
 #include "mesh/expr/match.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 
@@ -204,15 +205,11 @@ static struct rival find_rival(struct world *w, const struct check *c, const str
     return (struct rival){0};
 }
 
-static bool demands_certificates(const struct gateway_server *s)
-{
-    return s->tls && (s->tls->mode == SERVER_TLS_MUTUAL || s->tls->mode == SERVER_TLS_ISTIO_MUTUAL);
-}
-
 static bool loses_client_check(struct world *w, const struct check *c,
                                const struct gateway_server *own, const struct rival *rival)
 {
-    return demands_certificates(own) && !demands_certificates(rival->server) &&
+    return protection_demands_certificates(own) &&
+           !protection_demands_certificates(rival->server) &&
            world_is_older(w, rival->gateway, &(struct object){.meta = *c->m});
 }
 

@@ -84,6 +84,7 @@ struct world {
     struct map former_sites; /* the Gateways in `replaced`, by their sites; likewise */
     struct map services;     /* what services_find() has returned */
     size_t steps;            /* see world_may_search() */
+    size_t omitted_searches; /* for their cost; a document that protects is then refused */
     struct arena scratch;
 };
 
@@ -239,6 +240,8 @@ void routes_check_destination(struct world *w, const struct check *c,
 const struct object *routes_find_twin(struct world *w, const struct object *o, struct str fqdn);
 void merged_routes_check(struct world *w, const struct check *c, const struct object *o);
 void sites_check(struct world *w, const struct check *c, const struct object *o);
+/* Report a host of a site that the operator's own policies were meant to restrict, and do not. */
+void sites_check_policies(struct world *w, const struct check *c, const struct object *gateway);
 /* site_coverage.c: warn of each policy that a change of a site's Gateway lets requests avoid. */
 void site_coverage_check(struct world *w, const struct check *c, const struct object *o);
 void gateways_check(struct world *w, const struct check *c, const struct object *o);

@@ -12,7 +12,8 @@
 
 /* Limit (Documents): Pairs of port and subset of a DestinationRule that are checked for settings
  * without effect.
- * If exceeded: The rule applies, but gets no such warnings. */
+ * If exceeded: WEFT1002 if the rule has `tls` for a host outside the mesh. Otherwise it gets no such
+ * warnings. */
 #define USES_MAX           2000u
 #define DEFAULT_EJECTION   10u
 #define DEFAULT_5XX_IN_ROW 5u
@@ -450,8 +451,10 @@ void policy_effects_check(struct world *w, const struct check *c, const struct o
         service = services_find(w, fqdn, c->m->ns);
     if (service.port_count == 0)
         assume_ports(w, r, &service);
-    if (service.port_count * (r->subsets_count + 1) > USES_MAX)
+    if (service.port_count * (r->subsets_count + 1) > USES_MAX) {
+        w->omitted_searches++;
         return;
+    }
     examine_subset(&s, r, &(struct subset){0}, &service);
     for (size_t i = 0; i < r->subsets_count; i++)
         examine_subset(&s, r, &r->subsets[i], &service);

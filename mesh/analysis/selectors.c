@@ -140,19 +140,26 @@ static void check_gateway_target(struct world *w, const struct check *c, const s
                      "Gateways, use selector with the labels of the gateway");
 }
 
+/* A service that only calls has the role of a gateway too, and may get a port later. */
+static bool names_gateway(struct world *w, struct str ns, struct str name)
+{
+    const struct known_workload *k = workloads_first(
+        w, (struct workload_query){.roles = ROLE_OF_GATEWAY, .ns = ns, .name = name});
+
+    return k && !labels_have_key(&k->labels, STR(CALLERS_LABEL));
+}
+
 static void check_targets(struct world *w, const struct check *c,
                           const struct policy_target *target, bool protects)
 {
     const struct target_ref *t;
 
     for (size_t i = 0; w->scope && (t = policy_target_at(target, i)); i++) {
-        const struct workload_query named = {
-            .roles = ROLE_OF_GATEWAY, .ns = c->m->ns, .name = t->name};
         bool is_service = str_eq(t->kind, STR("Service"));
 
         if (target_ref_is_gateway(t))
             check_gateway_target(w, c, t, protects);
-        else if (is_service && workloads_first(w, named))
+        else if (is_service && names_gateway(w, c->m->ns, t->name))
             UNSAFE_IF(protects, c, FIND_NO_TARGET, check_member(t->node, "name"),
                       "%.*s is a gateway, to which nothing can be attached", STR_ARG(t->name))
                 ->hint = STR("use selector with its labels");

@@ -188,18 +188,16 @@ static void note_mention(void *arg, enum attribute a, struct str value, const st
     m->is_found |= a == ATTRIBUTE_REQUEST_HOST && match_host_covers(url_host_of(value), m->host);
 }
 
-/* Return the first host of the server that the policy names, or else that it does not name. */
-static struct str find_host(const struct authorization_policy *p, const struct gateway_server *s,
-                            bool is_named)
+/* Does a value that refuses name the host, or with `is_any` a value that exempts it too? */
+static bool names_host(const struct object *policy, struct str host, bool is_any)
 {
-    for (size_t i = 0; i < s->hosts_count; i++) {
-        struct mention m = {site_bare_host(s->hosts[i]), false};
+    struct mention m = {site_bare_host(host), false};
 
-        authorization_each_value(p, note_mention, &m);
-        if (m.is_found == is_named)
-            return m.host;
-    }
-    return STR_NONE;
+    if (is_any)
+        authorization_each_value(policy->spec, note_mention, &m);
+    else
+        authorization_each_value_that(&policy->meta, policy->spec, true, note_mention, &m);
+    return m.is_found;
 }
 
 /* Does the policy select a gateway, but none of this site? */
@@ -219,37 +217,98 @@ static bool is_for_other_gateways(struct search *x, const struct object *policy)
     return count > 0;
 }
 
+static bool is_own_refusal(const struct search *x, const struct object *o)
+{
+    return o->meta.kind->id == KIND_AUTHORIZATION_POLICY &&
+           !labels_get(&o->meta.labels, STR(SITE_LABEL)).n &&
+           authorization_refuses_by(&o->meta, o->spec, false) &&
+           (str_eq(o->meta.ns, x->gateway->meta.ns) || str_eq(o->meta.ns, x->w->root_namespace));
+}
+
+/* The policies that name a host. */
+struct namers {
+    const struct object *refusing;  /* at the site's gateway */
+    const struct object *elsewhere; /* it refuses at other gateways */
+    bool is_decided;                /* one at the site's gateway refuses or exempts it */
+};
+
+static struct namers find_namers(struct search *x, const struct object_list *all, struct str host)
+{
+    struct namers n = {0};
+
+    for (size_t i = 0; i < all->count; i++) {
+        const struct object *o = all->items[i];
+
+        if (!is_own_refusal(x, o) || !names_host(o, host, true))
+            continue;
+        if (is_for_other_gateways(x, o)) {
+            n.elsewhere = names_host(o, host, false) ? o : n.elsewhere;
+        } else {
+            n.refusing = names_host(o, host, false) ? o : n.refusing;
+            n.is_decided = true;
+        }
+    }
+    return n;
+}
+
+/* A policy for other gateways is meant for them if another Gateway has the host. */
+static bool is_served_elsewhere(struct search *x, struct str host)
+{
+    static const struct {
+        uint32_t port;
+        enum server_family family;
+    } places[] = {{443, SERVER_TLS}, {80, SERVER_HTTP}};
+
+    for (size_t i = 0; i < 2 * COUNT(places); i++) {
+        struct multimap_list list = index_servers(
+            x->w->index, places[i / 2].port, places[i / 2].family, i % 2 ? STR("*") : host, x->a);
+
+        for (const struct object *o; (o = pop_last(&list));) {
+            if (!world_is_same(&(struct check){.m = &x->gateway->meta}, o))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* All hosts of a site lead to the same backends, except those that it redirects. */
 static void search_other_policies(struct search *x)
 {
     const struct gateway_server *s = ((const struct gateway *)x->gateway->spec)->servers;
+    const struct virtual_service *vs = spec_of(x, KIND_VIRTUAL_SERVICE);
     const struct object_list all = related_policies(x->w, x->gateway->spec, false);
+    const struct object *refusing = NULL;
+    struct str named = STR_NONE, missed = STR_NONE;
 
-    for (size_t i = all.count; i > 0; i--) {
-        const struct object *o = all.items[i - 1];
-        const struct authorization_policy *p = o->spec;
-        struct str named, missed;
+    if (all.count == 0 || !world_may_search(x->w, 16 * all.count * s->hosts_count))
+        return;
+    for (size_t i = 0; i < s->hosts_count; i++) {
+        const struct str host = site_bare_host(s->hosts[i]);
+        const struct namers n = find_namers(x, &all, host);
 
-        if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY ||
-            labels_get(&o->meta.labels, STR(SITE_LABEL)).n || p->action == AUTHZ_ALLOW ||
-            p->action == AUTHZ_AUDIT ||
-            !(str_eq(o->meta.ns, x->gateway->meta.ns) || str_eq(o->meta.ns, x->w->root_namespace)))
+        if (vs && site_is_redirected(vs, host))
             continue;
-        named = find_host(p, s, true);
-        missed = named.n ? find_host(p, s, false) : STR_NONE;
-        if (named.n && is_for_other_gateways(x, o))
-            push_gap(
-                x, GAP_EXCEPTION,
-                arena_printf(
-                    x->a,
-                    "%.*s names %.*s, but selects no gateway of that site; correct its selector",
-                    STR_ARG(object_label(x->a, &o->meta)), STR_ARG(named)));
-        else if (missed.n)
-            push_gap(x, GAP_EXCEPTION,
-                     arena_printf(
-                         x->a,
-                         "%.*s names %.*s, but not %.*s of the same site; add that to its hosts",
-                         STR_ARG(object_label(x->a, &o->meta)), STR_ARG(named), STR_ARG(missed)));
+        if (!n.is_decided && n.elsewhere && !is_served_elsewhere(x, host)) {
+            push_gap(x, GAP_OPEN,
+                     arena_printf(x->a,
+                                  "%.*s names %.*s, but selects no gateway of that site; correct "
+                                  "its selector",
+                                  STR_ARG(object_label(x->a, &n.elsewhere->meta)), STR_ARG(host)));
+            return;
+        }
+        if (n.refusing && !refusing) {
+            refusing = n.refusing;
+            named = host;
+        }
+        missed = n.is_decided || missed.n ? missed : host;
     }
+    if (refusing && missed.n)
+        push_gap(x, GAP_OPEN,
+                 arena_printf(x->a,
+                              "%.*s names %.*s, but not %.*s of the same site; add that to its "
+                              "hosts, or to notHosts to leave it open",
+                              STR_ARG(object_label(x->a, &refusing->meta)), STR_ARG(named),
+                              STR_ARG(missed)));
 }
 
 /* ---- limits, which belong to single rules ---- */
@@ -341,6 +400,16 @@ void sites_check_open(struct world *w, const struct check *c, const struct objec
         if (gap->kind == GAP_OPEN)
             UNSAFE(c, FIND_WARNING, NULL, "%.*s", STR_ARG(gap->text));
     }
+}
+
+void sites_check_policies(struct world *w, const struct check *c, const struct object *gateway)
+{
+    struct search x = {w, gateway, &w->scratch, NULL};
+
+    if (site_is_gateway(gateway))
+        search_other_policies(&x);
+    if (x.gaps)
+        UNSAFE(c, FIND_HOST_AVOIDS_POLICY, NULL, "%.*s", STR_ARG(x.gaps->text));
 }
 
 /* ---- changes ---- */

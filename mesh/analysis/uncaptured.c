@@ -11,6 +11,7 @@
 /* How the host of a rule relates to those of Services and ServiceEntries. */
 struct named {
     bool has_service;                 /* the rule's host covers one of them */
+    bool has_same;                    /* one of them is the rule's host */
     struct str wider;                 /* a wildcard that covers the rule's host */
     bool has_port_80, has_other_port; /* of the entries with such a wildcard, that may carry HTTP */
 };
@@ -33,11 +34,14 @@ static void compare_entries(struct world *w, struct multimap_list list, struct s
         /* Each comparison makes a name. What is not examined gets no warning. */
         if (o->meta.kind->id == KIND_SERVICE_ENTRY &&
             !world_may_search(w, (8 + e->ports_count) * e->hosts_count)) {
-            n->has_service = true;
+            n->has_service = n->has_same = true;
             return;
         }
         for (size_t i = 0; o->meta.kind->id == KIND_SERVICE_ENTRY && i < e->hosts_count; i++) {
-            if (match_host_covers(fqdn, world_fqdn(w, e->hosts[i], o->meta.ns)))
+            const struct str host = world_fqdn(w, e->hosts[i], o->meta.ns);
+
+            n->has_same |= str_eq_nocase(host, fqdn);
+            if (match_host_covers(fqdn, host))
                 n->has_service = true;
             else if (match_host_covers(e->hosts[i], fqdn))
                 add_wider(n, e, e->hosts[i]);
@@ -55,6 +59,7 @@ static struct named find_named(struct world *w, struct str fqdn, struct str ns)
         n.has_service = match_host_covers(fqdn, own) || match_host_covers(own, fqdn);
         n.has_service |=
             multimap_get(&w->index->entries, model_service_key(&w->scratch, ns, fqdn)).count > 0;
+        n.has_same = n.has_service;
         if (!n.has_service)
             compare_entries(w, world_of_kind(w, KIND_SERVICE_ENTRY), fqdn, &n);
         return n;
@@ -108,13 +113,18 @@ static void check_routes(struct world *w, const struct check *c, const struct ob
         const struct node *at = check_element(vs->node, "hosts", i);
         const struct str fqdn = world_fqdn(w, vs->hosts[i], c->m->ns);
         const struct named n = find_named(w, fqdn, c->m->ns);
+        /* Entries for some hosts of a wildcard leave the others uncaptured. */
+        const bool is_captured = str_has(fqdn, '*') ? n.has_same : n.has_service;
         struct str hint;
+        bool is_unsafe;
 
-        if (n.has_service || !str_has(vs->hosts[i], '.') || (n.wider.n > 0 && vs->http_count == 0))
+        if (is_captured || !str_has(vs->hosts[i], '.') || (n.wider.n > 0 && vs->http_count == 0))
+            continue;
+        is_unsafe = refuses && (!n.has_port_80 || n.has_other_port) && is_open(w, fqdn, &n);
+        if (n.has_service && !is_unsafe)
             continue;
         hint = services_hint(w, c->f, vs->hosts[i], c->m->ns);
-        UNSAFE_IF(refuses && (!n.has_port_80 || n.has_other_port) && is_open(w, fqdn, &n), c,
-                  FIND_UNKNOWN_HOST, at,
+        UNSAFE_IF(is_unsafe, c, FIND_UNKNOWN_HOST, at,
                   "no service has the host %.*s: HTTP rules apply only at port 80, to calls "
                   "that are captured for another reason",
                   STR_ARG(fqdn))

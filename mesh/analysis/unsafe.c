@@ -49,6 +49,7 @@ static const struct {
     {KIND_SERVICE_ENTRY, uncaptured_check_entry, OUTBOUND, ANY_DOCUMENT},
     {KIND_GATEWAY, gateways_check_rivals, 0, ANY_DOCUMENT},
     {KIND_GATEWAY, sites_check_open, KIND_BIT(KIND_PEER_AUTHENTICATION), ANY_DOCUMENT},
+    {KIND_GATEWAY, sites_check_policies, KIND_BIT(KIND_AUTHORIZATION_POLICY), ANY_DOCUMENT},
 };
 
 static const struct object *with_nodes(const struct object *o, struct arena *a)

@@ -7,6 +7,7 @@
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/identity_provider.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/shared_issuers.h"
 #include "mesh/kinds/site.h"
@@ -63,7 +64,8 @@ static void check_provider(struct world *w, const struct check *c, const struct 
 #define CHECKS_MAX 5
 
 static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
-    [KIND_GATEWAY] = {gateways_check, sites_check, site_coverage_check, gateway_api_check_name},
+    [KIND_GATEWAY] = {gateways_check, sites_check, sites_check_policies, site_coverage_check,
+                      gateway_api_check_name},
     [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check, merged_routes_check,
                               uncaptured_check, gateway_api_check_name},
     [KIND_KUBERNETES_GATEWAY] = {gateway_api_check_gateway},
@@ -95,9 +97,15 @@ static void check_all(struct world *w, const struct object_list *about, struct f
     for (size_t i = 0; i < about->count; i++) {
         const struct object *o = about->items[i];
         check_fn *const *row = checks[o->meta.kind->id];
+        const struct check c = {&o->meta, f};
+        const size_t omitted = w->omitted_searches;
 
         for (size_t k = 0; k < CHECKS_MAX && row[k]; k++)
-            row[k](w, &(struct check){&o->meta, f}, o);
+            row[k](w, &c, o);
+        if (w->omitted_searches > omitted && protection_is_in(o))
+            UNSAFE(&c, FIND_LIMIT, NULL,
+                   "too many comparisons are needed to check that this protection has an effect")
+                ->hint = STR("apply it with fewer documents, or give it fewer hosts and ports");
     }
 }
 

@@ -157,13 +157,16 @@ void world_fail_in_use(struct world *w, const struct check *c, const struct obje
 
 /* Limit (Documents): Comparisons that one change or analysis makes in search of warnings, such as
  * for hosts that two Gateways have.
- * If exceeded: The documents apply, but get no more such warnings. */
+ * If exceeded: WEFT1002 for a document that refuses, limits or encrypts. Others apply, but get no
+ * more such warnings. */
 #define SEARCH_STEPS_MAX 50000000u
 
 bool world_may_search(struct world *w, size_t comparisons)
 {
-    if (comparisons > SEARCH_STEPS_MAX - w->steps)
+    if (comparisons > SEARCH_STEPS_MAX - w->steps) {
+        w->omitted_searches++;
         return false;
+    }
     w->steps += comparisons;
     return true;
 }

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/catalog/catalog.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/authorization_policy.h"
@@ -15,6 +16,29 @@ bool selectors_is_access_policy(const struct object *o)
     if (kind == KIND_AUTHORIZATION_POLICY)
         return p->action != AUTHZ_AUDIT && !authorization_is_dry_run(o);
     return kind == KIND_PEER_AUTHENTICATION || kind == KIND_REQUEST_AUTHENTICATION;
+}
+
+bool selectors_may_guard(const struct catalog *c, const struct object *o,
+                         const struct local_service *s)
+{
+    const struct policy_target *target = catalog_policy_target(o);
+    const struct target_ref *t;
+
+    if (!target || !selectors_is_access_policy(o))
+        return false;
+    if (catalog_is_for(c, o->meta.ns, target, s))
+        return true;
+    if (s->port || !str_eq(o->meta.ns, s->ns))
+        return false;
+    for (size_t i = 0; (t = policy_target_at(target, i)); i++) {
+        const struct object *to = catalog_target(c, o->meta.ns, t);
+        const struct labels *wanted = to ? catalog_service_selector(to) : NULL;
+
+        if ((str_eq(t->kind, STR("Service")) && str_eq(t->name, s->name)) ||
+            (wanted && labels_match(&s->labels, wanted)))
+            return true;
+    }
+    return false;
 }
 
 bool selectors_is_listed(const struct labels *labels)

@@ -17,8 +17,13 @@
  * other labels. If exceeded: While no server answers, every change of labels closes its service. */
 #define SELECTORS_MAX 128u
 
+struct catalog;
+
 /* Can this document refuse a caller? */
 bool selectors_is_access_policy(const struct object *o);
+/* Does the access policy apply to the service, or would it if that had a port? */
+bool selectors_may_guard(const struct catalog *c, const struct object *o,
+                         const struct local_service *s);
 /* Does it select by another label than `app`? `labels` may be NULL. */
 bool selectors_is_listed(const struct labels *labels);
 

@@ -207,8 +207,8 @@ static const struct finding_help codes[] = {
      "Tokens are verified at a port without a declared protocol",
      "Tokens can be verified only in HTTP that the agent reads. So the agent closes a connection "
      "that it would relay as TCP if it begins with TLS, a PROXY header or a line that a server "
-     "could take for a request. Other protocols pass. An Envoy relays "
-     "all of them, with unverified tokens and forged headers of claims.\n\n"
+     "could take for a request. Other protocols pass. An Envoy closes "
+     "all connections that are not HTTP.\n\n"
      "Set `protocol` in the service's file in services.d, on every host."},
     {FIND_TLS_REFUSED, "",
      "A DestinationRule turns off the mutual TLS that a service requires",
@@ -216,10 +216,10 @@ static const struct finding_help codes[] = {
      "PeerAuthentication in mode STRICT closes their connections. Remove `tls` from the "
      "DestinationRule, or set its mode to ISTIO_MUTUAL."},
     {FIND_HOST_AVOIDS_POLICY, "",
-     "A new host of a site avoids a policy",
-     "A DENY or CUSTOM policy lists a host of the site in `hosts`, but not the one that the change "
-     "adds. Both serve the same pages, so add the new host to the policy, first or in the same "
-     "change. Until then the change is refused, also with `--force`."},
+     "A host of a site avoids a policy",
+     "A DENY or CUSTOM policy lists a host of the site in `hosts`, but not another one, or it "
+     "selects no gateway of the site. All hosts serve the same pages, so extend the policy, first "
+     "or in the same change. Until then the change is refused, also with `--force`."},
     {FIND_SITE_LEAVES_POLICY, "",
      "A policy no longer applies to all requests of a site",
      "The change gives the site a gateway, a port or a server name to which the policy does not "

@@ -402,7 +402,8 @@ static void check_allowed(const struct check *c, const struct gwapi_allowed_rout
     if (a->namespaces.from == GWAPI_FROM_SELECTOR && !check_given(a->namespaces.node, "selector"))
         FAIL(c, a->namespaces.node, FIND_REQUIRED, "from: Selector needs a selector");
     if (a->namespaces.from != GWAPI_FROM_SELECTOR && s)
-        WARN(c, s->node, "the selector has no effect without from: Selector");
+        UNSAFE_IF(a->namespaces.from == GWAPI_FROM_ALL, c, FIND_WARNING, s->node,
+                  "the selector has no effect without from: Selector");
     for (size_t i = 0; s && i < s->expressions_count; i++) {
         const struct gwapi_expression *e = &s->expressions[i];
 

@@ -420,8 +420,9 @@ static void check_tls(const struct check *c, const struct mesh_config *m)
         return;
     check_cipher_list(c, m->tls_defaults->node, m->tls_defaults->cipher_suites, m->tls_defaults->cipher_suites_count);
     if (m->tls_defaults->min_version != TLS_VERSION_AUTO)
-        WARN(c, check_member(m->tls_defaults->node, "minProtocolVersion"),
-             "in tlsDefaults it has no effect, as in Istio: servers of Gateways and Sidecars have their own");
+        UNSAFE_IF(m->tls_defaults->min_version == TLS_VERSION_1_3, c, FIND_WARNING,
+                  check_member(m->tls_defaults->node, "minProtocolVersion"),
+                  "in tlsDefaults it has no effect, as in Istio: servers of Gateways and Sidecars have their own");
 }
 
 static void check_log_format(const struct check *c, const struct mesh_config *m)

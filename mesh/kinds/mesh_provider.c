@@ -308,11 +308,27 @@ static void check_format(const struct check *c, const struct log_format *f)
     check_log_value(c, check_member(f->node, "text"), f->text);
 }
 
+/* Such a pattern covers the ordinary headers of clients, so proxy/http/login_headers.c ignores it. */
+static void check_login_headers(const struct check *c, const struct ext_authz *a)
+{
+    for (size_t i = 0; i < a->upstream_headers_count; i++) {
+        const struct str s = a->upstream_headers[i];
+
+        if ((str_starts(s, STR("*")) || str_ends(s, STR("*"))) && s.n <= strlen("x-*"))
+            UNSAFE(c, FIND_VALUE, check_element(a->node, "headersToUpstreamOnAllow", i),
+                   "\"%.*s\" covers ordinary headers too, so a client's forged ones are not removed",
+                   STR_ARG(s))
+                ->hint = STR("name the headers, or give a longer pattern such as x-auth-request-*");
+    }
+}
+
 void extension_provider_check(const struct check *c, const struct extension_provider *p)
 {
     if (p->node && p->node->count < 2)
         FAIL(c, p->node, FIND_REQUIRED,
              "a provider needs to say what it is: zipkin, opentelemetry, envoyExtAuthzHttp, ...");
+    if (p->authz_http)
+        check_login_headers(c, p->authz_http);
     if (p->file_log && p->file_log->format)
         check_format(c, p->file_log->format);
     if (p->otel_log && p->otel_log->format)

@@ -2,6 +2,7 @@
 
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/sidecar.h"
@@ -109,6 +110,20 @@ static bool restricts_callees(const struct sidecar *s)
                               : s->egress_count > 0;
 }
 
+bool protection_demands_certificates(const struct gateway_server *s)
+{
+    return s->tls && (s->tls->mode == SERVER_TLS_MUTUAL || s->tls->mode == SERVER_TLS_ISTIO_MUTUAL);
+}
+
+static bool has_client_check(const struct gateway *g)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < g->servers_count && !has; i++)
+        has = protection_demands_certificates(&g->servers[i]);
+    return has;
+}
+
 bool protection_is_in(const struct object *o)
 {
     const enum kind_id kind = o->meta.kind->id;
@@ -124,6 +139,8 @@ bool protection_is_in(const struct object *o)
         return has_refusal(o->spec);
     if (kind == KIND_DESTINATION_RULE)
         return has_outside_tls(o->spec);
+    if (kind == KIND_GATEWAY)
+        return has_client_check(o->spec);
     if (kind == KIND_SIDECAR)
         return restricts_callees(o->spec);
     return kind == KIND_REQUEST_AUTHENTICATION || kind == KIND_RATE_LIMIT;

@@ -8,6 +8,8 @@
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/kinds/wasm.h"
 
+struct gateway_server;
+
 /* Does the document refuse, limit or encrypt some calls? */
 bool protection_is_in(const struct object *o);
 /* Is the node a value that selects calls to be refused or limited? */
@@ -18,4 +20,5 @@ bool protection_abort_refuses(const struct fault_abort *a); /* NULL: no */
 bool protection_rule_refuses(const struct http_rule *r);
 bool protection_originates_tls(const struct client_tls *t);      /* NULL: no */
 bool protection_policy_encrypts(const struct traffic_policy *p); /* NULL: no */
+bool protection_demands_certificates(const struct gateway_server *s);
 bool protection_script_refuses(const struct lua_code *lua, enum plugin_phase phase);

@@ -19,7 +19,7 @@ const struct virtual_service *site_virtual_service(const struct object *o)
     return is_of_site ? o->spec : NULL;
 }
 
-static bool is_redirected(const struct virtual_service *vs, struct str host)
+bool site_is_redirected(const struct virtual_service *vs, struct str host)
 {
     for (const struct http_rule *r = vs->http; r < vs->http + vs->http_count; r++) {
         if (r->redirect && r->match_count && r->match[0].authority.kind == MATCH_EXACT &&
@@ -40,7 +40,7 @@ struct str site_forwarded_host(const struct virtual_service *vs, const struct ht
             return str_has(set->items[i].value, '%') ? STR_NONE : set->items[i].value;
     }
     for (size_t i = 0; i < vs->hosts_count; i++) {
-        if (!str_has(vs->hosts[i], '*') && !is_redirected(vs, vs->hosts[i]))
+        if (!str_has(vs->hosts[i], '*') && !site_is_redirected(vs, vs->hosts[i]))
             return vs->hosts[i];
     }
     return STR_NONE;

@@ -26,6 +26,7 @@ extern const char *const site_restriction_names[SITE_RESTRICTIONS];
 bool site_is_gateway(const struct object *o);
 /* Return the VirtualService of a site, or NULL for any other document. */
 const struct virtual_service *site_virtual_service(const struct object *o);
+bool site_is_redirected(const struct virtual_service *vs, struct str host);
 /* Return a Host header with which the rule forwards the requests of visitors. It is empty if the
  * site has only wildcards, or if the rule computes the header. */
 struct str site_forwarded_host(const struct virtual_service *vs, const struct http_rule *rule);

@@ -3,6 +3,7 @@
  */
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
+#include "mesh/catalog/selectors.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
@@ -342,7 +343,8 @@ static bool is_for_own(const struct view_builder *x, const struct object *o,
     bool wanted = false;
 
     for (size_t k = 0; !wanted && k < x->v->service_count; k++)
-        wanted = catalog_is_for(x->all, o->meta.ns, target, &x->v->services[k]);
+        wanted = catalog_is_for(x->all, o->meta.ns, target, &x->v->services[k]) ||
+                 selectors_may_guard(x->all, o, &x->v->services[k]);
     return wanted;
 }
 
@@ -497,6 +499,25 @@ static void put_attached(struct view_builder *x, struct str ns, struct str targe
     put_policies_of(x, view_cache_documents(x->cache, LIST_TARGET, ns, target, STR_NONE));
 }
 
+/* A service without a port also gets the access policies that it would have with one, by which its
+ * agent decides whether to close a mislabelled container. */
+static void put_guards(struct view_builder *x, const struct local_service *s)
+{
+    put_attached(x, s->ns, s->name);
+    for (size_t i = 0; i < s->labels.count; i++) {
+        const struct label *l = &s->labels.items[i];
+        const struct multimap_list list =
+            view_cache_documents(x->cache, LIST_LABEL, s->ns, l->key, l->value);
+
+        for (size_t k = 0; k < list.count; k++) {
+            const struct object *o = list.items[k];
+
+            if (catalog_service_selector(o))
+                put_attached(x, s->ns, o->meta.name);
+        }
+    }
+}
+
 /* Policies that target a Service or ServiceEntry are included with that document. */
 static void put_policies(struct view_builder *x)
 {
@@ -512,6 +533,8 @@ static void put_policies(struct view_builder *x)
 
         put_attached(x, s->ns,
                      s->is_gateway ? labels_get(&s->labels, STR(GWAPI_GATEWAY_LABEL)) : s->name);
+        if (s->port == 0)
+            put_guards(x, s);
         for (size_t k = 0; k < s->labels.count; k++) {
             const struct label *l = &s->labels.items[k];
 

@@ -227,7 +227,7 @@ static void apply(struct revoked_hosts *e)
 static const struct state_file file = {
     .name = "ejected.json",
     .max_bytes = (size_t)8 * LIMIT_APPLY_BYTES,
-    .if_unusable = "hosts that were ejected are not refused until the server lists them",
+    .if_unusable = "the list of ejected hosts is incomplete until a server answers",
     .if_unsaved = "ejected hosts are refused, but after a restart only when the server has listed "
                   "them again",
     .is_critical = true,
@@ -319,20 +319,30 @@ static void salvage(struct revoked_hosts *e, struct str text, struct arena *a)
     }
 }
 
+static bool has_file(struct state_dir *files)
+{
+    char path[PATH_MAX];
+
+    return !unsaved_is_absent(state_dir_unsaved(files), state_file_path(files, file.name, path));
+}
+
+/* A damaged file may have lost a record. The folder becomes outdated before the file is mended. */
 static void load(struct revoked_hosts *e)
 {
     struct state_json saved;
     const struct node *root = state_file_load(e->agent->files, &file, &saved);
+    const bool is_damaged = !root && has_file(e->agent->files);
     const struct node *items = root ? node_get(root, STR("items")) : NULL;
 
     for (const struct node *n = items ? items->first : NULL; n; n = n->next)
         (void)store_item(e, n, &saved.arena);
-    if (!root)
+    if (is_damaged) {
+        state_dir_set_outdated(e->agent->files);
         salvage(e, buf_str(&saved.text), &saved.arena);
-    if (e->items.count > 0 && root)
-        e->file_bytes = saved.text.n;
-    else if (e->items.count > 0)
         (void)save_whole(e); /* a failure is reported */
+    } else if (e->items.count > 0) {
+        e->file_bytes = saved.text.n;
+    }
     state_json_done(&saved);
 }
 

@@ -6,6 +6,7 @@
  *            the clocks of both this host and the server.
  * Storage:   ejected.json has a record in each line. New ones are added at its end, and replace
  *            earlier ones of the same id. It is written anew when half of it is obsolete.
+ *            A damaged file makes the state folder outdated (state_file.h).
  * Ownership: the link owns it.
  * Threads:   the control thread.
  */

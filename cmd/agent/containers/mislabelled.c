@@ -4,7 +4,6 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/selectors.h"
 #include "mesh/format/json_writer.h"
-#include "mesh/kinds/kinds.h"
 #include "mesh/schema/identity.h"
 #include "mesh/snapshot/snapshot.h"
 
@@ -162,10 +161,7 @@ bool mislabelled_is_guarded(const struct mislabelled *m, const struct catalog *c
             return true;
     }
     for (size_t i = 0; i < c->object_count; i++) {
-        const struct object *o = c->objects[i];
-
-        if (o->meta.kind->id != KIND_PEER_AUTHENTICATION && selectors_is_access_policy(o) &&
-            catalog_is_for(c, o->meta.ns, catalog_policy_target(o), &m->meant))
+        if (selectors_may_guard(c, c->objects[i], &m->meant))
             return true;
     }
     return false;

@@ -29,6 +29,7 @@ struct direct {
     struct capture_inbound *ports;
     size_t port_count;
     struct tcp_sockets open;
+    const char *remedy; /* NULL: the kernel tells which connections bypass the agent */
     struct problem *blind;
 };
 
@@ -235,13 +236,9 @@ struct direct *direct_new(struct plaintext *p)
     d->plaintext = p;
     features = sockdiag_features();
     if (!features.has_sockets)
-        problem_raise_note(&d->blind, "STRICT neither counts nor resets connections from before "
-                                      "the agent's start: the kernel needs the module tcp_diag");
+        d->remedy = "load the module tcp_diag, and restart the agent";
     else if (!features.has_transparent && geteuid() == 0)
-        problem_raise_note(&d->blind,
-                           "STRICT neither counts nor resets the connections that root's programs "
-                           "had before the agent's start: run the agent by its unit, or use Linux "
-                           "5.10 or later");
+        d->remedy = "run the agent by its unit and not as root, or use Linux 5.10 or later";
     return d;
 }
 
@@ -267,6 +264,20 @@ static bool has_ports(const struct direct *d, const struct capture_inbound *port
     return count == d->port_count;
 }
 
+static void report_blindness(struct direct *d)
+{
+    bool is_guarding = false;
+
+    for (size_t i = 0; d->remedy && i < d->port_count; i++)
+        is_guarding |= must_close(&d->ports[i]);
+    if (is_guarding)
+        problem_raise(&d->blind, PROBLEM_APPLICATION_EXPOSED,
+                      "connections from before the guard of a port are not found and not reset: %s",
+                      d->remedy);
+    else
+        problem_clear(&d->blind);
+}
+
 void direct_set_plan(struct direct *d, const struct capture_plan *p)
 {
     const struct capture_inbound *ports = p->inbound;
@@ -280,6 +291,7 @@ void direct_set_plan(struct direct *d, const struct capture_plan *p)
     d->port_count = count;
     d->mark = p->marks.own;
     d->scans_left = SCANS;
+    report_blindness(d);
 }
 
 void direct_poll(struct direct *d, int64_t wall_ms)

@@ -3,6 +3,9 @@
 #include "cmd/agent/ports/inbound_decision.h"
 #include "cmd/agent/ports/ssh_ports.h"
 #include "mesh/base/mem.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/site.h"
+#include "mesh/kinds/virtual_service.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
@@ -181,6 +184,68 @@ static void note_default_endpoint(const struct agent_state *a, const struct list
                      STR_ARG(l->workload_ns), STR_ARG(l->workload), addr_format(&found, at));
 }
 
+static void add_destinations(const struct object *routes, struct map *hosts)
+{
+    const struct virtual_service *vs = routes->spec;
+
+    for (size_t i = 0; i < vs->http_count; i++) {
+        for (size_t k = 0; k < vs->http[i].route_count; k++)
+            map_put(hosts, vs->http[i].route[k].destination.host, hosts);
+    }
+}
+
+/* Collect the destinations of the sites that have a restriction. */
+static void find_restricted_backends(const struct catalog *c, struct map *hosts)
+{
+    struct map sites = {0};
+
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct object_meta *m = &c->objects[i]->meta;
+        const struct str site = labels_get(&m->labels, STR(SITE_LABEL));
+
+        if (m->kind->id == KIND_AUTHORIZATION_POLICY && site.n > 0)
+            map_put(&sites, site, &sites);
+    }
+    for (size_t i = 0; sites.count > 0 && i < c->object_count; i++) {
+        const struct object *o = c->objects[i];
+
+        if (site_virtual_service(o) &&
+            map_get(&sites, labels_get(&o->meta.labels, STR(SITE_LABEL))))
+            add_destinations(o, hosts);
+    }
+    map_done(&sites);
+}
+
+/* Only a document names the port of a site's backend at localhost, so it is not closed either. */
+static void check_site_backends(const struct agent_state *a, struct problems *p)
+{
+    struct map hosts = {0};
+    char at[ADDR_TEXT_MAX];
+
+    find_restricted_backends(&a->catalog, &hosts);
+    for (size_t i = 0; hosts.count > 0 && i < a->snapshot->cluster_count; i++) {
+        const struct cluster *c = a->snapshot->clusters[i];
+        const struct listener *own;
+        const struct addr *to;
+        struct addr found;
+
+        if (!str_ends(c->service_fqdn, STR(SITE_BACKEND_DOMAIN)) || !c->endpoints ||
+            c->endpoints->count == 0 || !map_get(&hosts, c->service_fqdn))
+            continue;
+        to = &c->endpoints->endpoints[0].addr;
+        own = snapshot_inbound(a->snapshot, to->port);
+        if (!addr_is_loopback(to) || (own && listener_refuses_callers(own)))
+            continue;
+        found = inbound_port_listener(a, to->port);
+        if (found.family)
+            problems_add(p, PROBLEM_APPLICATION_EXPOSED,
+                         "the backend of a restricted site listens at %s, where callers bypass the "
+                         "site's restrictions: bind it to 127.0.0.1",
+                         addr_format(&found, at));
+    }
+    map_done(&hosts);
+}
+
 void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports *ssh,
                             struct problems *p)
 {
@@ -200,5 +265,6 @@ void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports 
     }
     for (size_t i = 0; i < f.listener_count; i++)
         note_default_endpoint(a, f.listeners[i], ports, count, p);
+    check_site_backends(a, p);
     mem_free(ports);
 }

@@ -56,7 +56,7 @@ spec:
     envoyExtAuthzHttp:
       service: login.default.svc.cluster.local
       port: 4180
-      headersToUpstreamOnAllow: [authorization, x-user, x-email, "remote-*", "x-*"]
+      headersToUpstreamOnAllow: [authorization, x-user, x-email, "remote-*"]
 """
 
 # Like Caddy, it lets the programs of its account share its port.
@@ -255,6 +255,30 @@ def test_a_program_on_loopback_of_the_gateway_is_served_as_by_a_local_proxy(m):
     assert m.edge.http("http://127.0.0.1:9000/").status == 200
     seen = json.loads(must(m.fetch("https://local.own.test/", *at(m.edge), by=m["office"])))
     assert (seen["peer"], dict(seen["headers"])["x-forwarded-for"]) == ("127.0.0.1", m["office"].ip4)
+
+
+def test_a_restricted_backend_at_localhost_is_a_problem_if_it_listens_at_other_addresses(m):
+    def is_reported():
+        return "application-exposed" in m.edge.weft("status", "-o", "json").stdout
+
+    m.edge.app("wide", 9001, APP)
+    m["edge2"].app("narrow", 9001, APP, BIND="127.0.0.1")
+    must(m.publish("wide.own.test", "--to", "localhost:9001", "--credential", "own"))
+    assert not is_reported()
+    must(m.publish("wide.own.test", "--allow", m["office"].ip4))
+    wait_until("it is reported", is_reported)
+    assert "application-exposed" not in m["edge2"].weft("status", "-o", "json").stdout
+
+
+def test_a_restriction_is_not_done_while_a_host_of_its_gateway_is_away(m):
+    site = ("away.own.test", "--to", "localhost:9002", "--credential", "own")
+    m.edge.app("away", 9002, APP, BIND="127.0.0.1")
+    m["edge2"].agent.stop()
+    wait_until("it only warns", lambda: "not connected: edge2" in m.publish(*site).stderr)
+    done = m.publish(*site, "--allow", m["office"].ip4)
+    m["edge2"].start_agent()
+    m.wait_synced()
+    assert done.returncode == 1 and "may serve it without its restrictions: edge2" in done.stderr
 
 
 def test_a_restriction_is_not_done_while_a_host_of_its_backend_is_away(m):

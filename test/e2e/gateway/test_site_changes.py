@@ -205,8 +205,8 @@ def test_documents_beside_a_site_cover_its_paths_or_are_named(m):
         )
     edit(m, "authorizationpolicy", "own", lambda d: d["spec"].update(rules=rules_for("a.own.test", "b.own.test")))
     change(m, "a.own.test", "b.own.test")
-    edit(m, "authorizationpolicy", "own", lambda d: d["spec"].update(rules=rules_for("a.own.test")))
-    assert "default/own names a.own.test, but not b.own.test" in m.publish().stderr
+    told = refusal_of(m, "authorizationpolicy", "own", lambda d: d["spec"].update(rules=rules_for("a.own.test")))
+    assert "default/own names a.own.test, but not b.own.test" in told
     m.delete("authorizationpolicy", "own")
     page = (ROOT / "docs/examples/maintenance.yaml").read_text()
     m.apply(re.sub(r"www(.)example.com", r"a\1own\1test", page))

@@ -334,3 +334,20 @@ def test_the_backstop_outlasts_a_keeper_that_is_slow_to_clean_up(tmp_path):
             assert "weft-backstop" in web.run("nft", "list", "tables").stdout
         finally:
             hold.unlink()
+
+
+def test_a_service_without_a_port_gets_the_policies_that_target_it():
+    """That is how the agent learns whether to close a mislabelled container."""
+    with Mesh() as m:
+        m.server()
+        h = m.host("box").service("orders", None, run_as="nobody").join()
+        m.apply(
+            "{apiVersion: v1, kind: Service, metadata: {name: front}, "
+            "spec: {selector: {app: orders}, ports: [{port: 80}]}}\n---\n"
+            "{apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, metadata: {name: of-front}, "
+            "spec: {targetRefs: [{kind: Service, name: front}]}}\n---\n"
+            "{apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, metadata: {name: of-orders}, "
+            "spec: {targetRefs: [{kind: Service, name: orders}]}}\n"
+        )
+        saved = h.state / "agent" / "state.json"
+        wait_until("it has both", lambda: all(name in saved.read_text() for name in ("of-front", "of-orders")))

@@ -57,6 +57,24 @@ def test_open_connections_end_and_certificates_are_refused_also_after_a_restart(
     m.start_server()
 
 
+def test_an_agent_with_a_damaged_list_serves_nobody_until_a_server_answers(m):
+    thief, friend, web = member(m, "thief5"), member(m, "friend5"), m["web"]
+    saved = web.state / "agent" / "ejected.json"
+    assert m.control.weft("host", "eject", "thief5").returncode == 0
+    wait_until("the agent knows", lambda: saved.exists() and "thief5" in saved.read_text())
+    m.server_process.stop()
+    for _ in range(2):  # the first start mends the file
+        web.agent.stop()
+        if "thief5" in saved.read_text():
+            saved.write_text("damaged")
+        web.start_agent()
+        assert thief.http("http://web:8080/", timeout=1).status != 200
+    m.start_server()
+    m.wait_service(friend, "http://web:8080/")
+    assert refused(thief)
+    thief.agent.stop()
+
+
 def test_a_restored_server_hears_of_it_from_agents(m):
     thief, web = member(m, "thief2"), m["web"]
     backup = m.control.dir / "before.backup"

@@ -432,6 +432,15 @@ def test_keys_are_encrypted_from_the_first_day_or_later(s, tmp_path):
         assert not re.search(b"BEGIN (EC )?PRIVATE KEY", file.read_bytes()), file
 
 
+def test_a_key_that_cannot_be_encrypted_is_a_problem(s):
+    secret = s.dir / "secret"
+    secret.write_text("correct horse")
+    assert s.init("--ca-passphrase-file", secret).returncode == 0
+    (s.state / "ca" / "other.key").write_text("no key")
+    s.start()
+    assert "may be stored without its passphrase" in str(s.api("GET", "/v1/status")[1]["problems"])
+
+
 def test_an_expiring_issuer_is_reported_and_can_still_be_replaced(s, tmp_path):
     assert (
         s.init("--ca", company(tmp_path / "cacerts", "ec", "-pkeyopt", "ec_paramgen_curve:P-256")).returncode == 0

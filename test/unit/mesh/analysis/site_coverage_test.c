@@ -118,7 +118,7 @@ TEST(a_change_passes_once_the_policy_or_a_copy_covers_it)
         {BEFORE DENY("edge", "hosts: [a.test]"), NEW_HOST DENY("edge", "hosts: [a.test]"), false},
         {BEFORE DENY("edge", "hosts: [a.test]"), NEW_HOST DENY("edge", "hosts: ['*.test']"), true},
         {BEFORE DENY("edge", "ports: ['80']"), NEW_PORT DENY("edge", "ports: ['80', '81']"), true},
-        {BEFORE, NEW_HOST DENY("edge", "hosts: [a.test]"), true},
+        {BEFORE, NEW_HOST DENY("edge", "hosts: [a.test]"), false},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {

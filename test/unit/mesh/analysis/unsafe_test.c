@@ -1,4 +1,5 @@
 /* Documents that leave access wider than they say are refused, and stored ones are reported. */
+#include "mesh/analysis/parts.h"
 #include "mesh/base/limits.h"
 #include "mesh/document/copy.h"
 #include "test/unit/fixtures/analysis_world.h"
@@ -46,6 +47,26 @@
 #define INI_RULE(action, line)                                                                     \
     "[AuthorizationPolicy p]\naction = " action "\n[.rules]\nwhen.key = request.headers[a]\n" line \
     "\n"
+
+#define MESH(spec)                                                                                 \
+    IN("mesh.istio.io/v1alpha1", "MeshConfig", "name: default, namespace: istio-system",           \
+       "{" spec "}")
+#define LOGIN(pattern)                                                                             \
+    MESH("extensionProviders: [{name: a, envoyExtAuthzHttp: {service: a.test, port: 80, "          \
+         "headersToUpstreamOnAllow: [id, '" pattern "']}}]")
+#define ADMITS(from) SHARED(from ", selector: {matchLabels: {team: a}}", "shop")
+#define BELOW(rule)  HTTP("r", "hosts: ['*.test']", "{" rule "}")
+#define SITE         SITE_AT("edge")
+#define SITE_AT(label)                                                                             \
+    IN("networking.istio.io/v1", "Gateway", SHOP("s") ", labels: {weft/site: a.test}",             \
+       "{selector: {istio: " label                                                                 \
+       "}, servers: [{port: {number: 80, name: p, protocol: HTTP}, hosts: [a.test, b.test]}]}")
+#define REFUSE(name, hosts)                                                                        \
+    SEC("AuthorizationPolicy", SHOP(name),                                                         \
+        "{" AT_GATEWAY ", action: DENY, rules: [{to: [{operation: {" hosts "}}]}]}")
+#define REDIRECT_B                                                                                 \
+    HTTP("s", "hosts: [a.test, b.test], gateways: [s]",                                            \
+         "{match: [{authority: {exact: b.test}}], redirect: {authority: a.test}}, {" TO_WEB "}")
 
 /* `stored` is older. `harmless` is similar to `unsafe`, and is accepted. */
 static const struct row {
@@ -143,6 +164,25 @@ static const struct row {
     {FIND_WARNING, "", FRONTEND("433"), FRONTEND("443")},
     {FIND_GATEWAY_CONFLICT, HTTPS("z", "mode: SIMPLE"), HTTPS("h", MUTUAL),
      HTTPS("h", "mode: SIMPLE")},
+    {FIND_UNKNOWN_HOST, API("HTTP"), BELOW(FORBID), BELOW(FORBID) WILD},
+    {FIND_UNKNOWN_HOST, API("HTTP"), BELOW(FORBID), BELOW(FORBID) CLOSED},
+    {FIND_UNKNOWN_HOST, API("HTTP"), BELOW(FORBID), BELOW(TO_WEB)},
+    {FIND_VALUE, "", LOGIN("*"), LOGIN("remote-*")},
+    {FIND_VALUE, "", LOGIN("x-*"), LOGIN("*-id")},
+    {FIND_WARNING, "", MESH("tlsDefaults: {minProtocolVersion: TLSV1_3}"),
+     MESH("tlsDefaults: {minProtocolVersion: TLSV1_2}")},
+    {FIND_WARNING, "", ADMITS("All"), ADMITS("Selector")},
+    {FIND_HOST_AVOIDS_POLICY, SITE, REFUSE("p", "hosts: [a.test]"),
+     REFUSE("p", "hosts: [a.test, b.test]")},
+    {FIND_HOST_AVOIDS_POLICY, SITE, REFUSE("p", "hosts: [a.test]"),
+     REFUSE("p", "hosts: [a.test], notHosts: [b.test]")},
+    {FIND_HOST_AVOIDS_POLICY, SITE, REFUSE("p", "hosts: [b.test]"),
+     REFUSE("p", "notHosts: [b.test]")},
+    {FIND_HOST_AVOIDS_POLICY, REFUSE("p", "hosts: [a.test]"), SITE,
+     SITE REFUSE("q", "hosts: [b.test]")},
+    {FIND_HOST_AVOIDS_POLICY, REFUSE("p", "hosts: [a.test]"), SITE, SITE REDIRECT_B},
+    {FIND_HOST_AVOIDS_POLICY, REFUSE("p", "hosts: [a.test, b.test]"), SITE_AT("other"),
+     SITE_AT("other") EDGE GATE("h", "edge", "HTTP", "b.test")},
 };
 
 /* ---- a server ---- */
@@ -411,6 +451,52 @@ TEST(a_skipped_policy_is_refused_unless_its_kind_is_named)
         CHECK_INT(send_change(&s, skips[i].text, by_name, skips[i].loser), 0);
         CHECK_INT(send_change(&s, skips[i].text, deletion, NULL), 0);
     }
+    stop(&s);
+}
+
+/* Each port of the entry is examined with each subset. */
+TEST(a_protection_that_takes_too_long_to_check_is_refused)
+{
+    struct server s;
+    struct buf list;
+    struct arena *a = &s.docs.arena;
+
+    start(&s, "");
+    buf_init(&list, SIZE_MAX);
+    for (unsigned i = 0; i < 250; i++)
+        buf_printf(&list, "{number: %u, name: p%u, protocol: TCP}, ", i + 1, i);
+    store(&s,
+          arena_printf(
+              a, NET("ServiceEntry", "e", "{hosts: [api.test], resolution: DNS, ports: [%s]}"),
+              buf_cstr(&list))
+              .p,
+          1000);
+    buf_clear(&list);
+    for (unsigned i = 0; i < 10; i++)
+        buf_printf(&list, "{name: s%u}, ", i);
+    for (int encrypts = 0; encrypts < 2; encrypts++)
+        CHECK_INT(apply(&s, arena_printf(
+                                a,
+                                NET("DestinationRule", "d",
+                                    "{host: api.test, subsets: [%s], trafficPolicy: {%s}}"),
+                                buf_cstr(&list),
+                                encrypts ? "tls: {mode: SIMPLE}" : "loadBalancer: {simple: RANDOM}")
+                                .p),
+                  encrypts ? FIND_LIMIT : 0);
+    buf_done(&list);
+    stop(&s);
+}
+
+TEST(a_search_beyond_the_budget_is_counted)
+{
+    struct server s;
+    struct world w;
+
+    start(&s, "");
+    world_init(&w, s.index, &online);
+    CHECK(world_may_search(&w, 1) && w.omitted_searches == 0);
+    CHECK(!world_may_search(&w, SIZE_MAX) && w.omitted_searches == 1);
+    world_done(&w);
     stop(&s);
 }
 

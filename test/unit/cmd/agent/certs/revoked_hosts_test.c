@@ -255,6 +255,29 @@ TEST(a_crash_at_any_byte_of_an_addition_loses_no_earlier_record)
     world_close(&w);
 }
 
+TEST(a_damaged_file_makes_the_folder_outdated_once)
+{
+    static const char *const texts[] = {"", "[]", "{\"items\":[\n{\"host\":"};
+    char path[PATH_MAX];
+    struct world w;
+    struct err err;
+
+    world_open(&w);
+    state_file_path(w.agent.files, "ejected.json", path);
+    for (size_t i = 0; i < COUNT(texts); i++) {
+        CHECK_INT(file_write(path, str_from(texts[i]), 0600, &err), 0);
+        restart(&w);
+        CHECK(state_dir_is_outdated(w.agent.files));
+        state_dir_flush(w.agent.files);
+        restart(&w);
+        CHECK(!state_dir_is_outdated(w.agent.files));
+    }
+    CHECK_INT(unlink(path), 0); /* as in a mesh without ejections */
+    restart(&w);
+    CHECK(!state_dir_is_outdated(w.agent.files));
+    world_close(&w);
+}
+
 TEST(a_file_that_another_agent_has_replaced_is_written_anew)
 {
     char path[PATH_MAX];

@@ -55,6 +55,10 @@ TEST(the_closest_allowed_service_was_meant)
     arena_done(&a);
 }
 
+#define FRONT(app)                                                                                 \
+    "{targetRefs: [{kind: Service, name: front}]}\n---\napiVersion: v1\nkind: Service\n"           \
+    "metadata: {name: front}\nspec: {selector: {app: " app "}, ports: [{port: 80}]}"
+
 TEST(it_is_guarded_by_what_would_guard_its_service)
 {
     static const struct {
@@ -68,6 +72,10 @@ TEST(it_is_guarded_by_what_would_guard_its_service)
         {"AuthorizationPolicy", "default", "{selector: {matchLabels: {app: orders}}}", true},
         {"AuthorizationPolicy", "default", "{selector: {matchLabels: {version: v1}}}", true},
         {"AuthorizationPolicy", "default", "{selector: {matchLabels: {app: api}}}", false},
+        {"AuthorizationPolicy", "default", "{targetRefs: [{kind: Service, name: orders}]}", true},
+        {"AuthorizationPolicy", "default", "{targetRefs: [{kind: Service, name: api}]}", false},
+        {"AuthorizationPolicy", "default", FRONT("orders"), true},
+        {"AuthorizationPolicy", "default", FRONT("api"), false},
         {"AuthorizationPolicy", "default", "{action: AUDIT, rules: [{}]}", false},
     };
 
