@@ -32,6 +32,8 @@ def test_each_group_has_a_verdict_and_its_tests():
     [
         ('WARN(c, check_member(n, "port"), "port %u is "\n "open; close it", n)->hint = STR("a b");',
          {"port _ is open close it"}),
+        ('UNSAFE_IF(is(n, "a"), c, FIND_VALUE, n, "it never matches");', {"it never matches"}),
+        ('UNSAFE(c, FIND_VALUE, n, "it never matches");', set()),
         ('findings_add(f, FIND_WARNING, SEVERITY_WARNING, "it is skipped");', {"it is skipped"}),
         ('fprintf(stderr, "weft: warning: %.*s is open\\n", STR_ARG(s));', {"_ is open"}),
         ('tell(a, TELL_NOTE, "the host\'s key");', {"the host's key"}),
@@ -75,6 +77,7 @@ def test_a_missing_or_outdated_row_is_reported(rows, words):
         ("refused", {"why": "x"}, "add tests"),
         ("closed", {"why": "x", "tests": ["a_test.c:it_is"]}, "there is no test a_test.c:it_is"),
         ("closed", {"why": "x", "tests": ["test_b.py:test_it"]}, "there is no test"),
+        ("open", {"why": "x"}, ""),
         ("wider", {"why": "x"}, "refuse or close this"),
         ("harmless", {}, "add why"),
     ],

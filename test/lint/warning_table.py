@@ -14,7 +14,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 TABLE = "test/lint/warnings.toml"
 FINDINGS = "mesh/format/findings.h"
 PROBLEMS = "mesh/os/problem_codes.def"
-VERDICTS = ("harmless", "stays", "outside", "refused", "closed")
+VERDICTS = ("harmless", "stays", "outside", "refused", "closed", "open")
 NEED_TESTS = ("refused", "closed")
 WORDS_MIN = 4
 
@@ -26,10 +26,10 @@ Table = dict[str, dict[str, dict[str, Any]]]  # by verdict and group
 STRING = r'"(?:[^"\\\n]|\\.)*"'
 TOKEN = re.compile(rf"/\*.*?\*/|//[^\n]*|'(?:[^'\\\n]|\\.)+'|{STRING}(?:\s*{STRING})*", re.S)
 CALLS = (
-    "WARN WARN_AS CAUTION effects_warn args_warn site_warn request_warn log_warn problems_note problem_raise_note "
-    "envoy_note envoy_problem"
+    "WARN WARN_AS UNSAFE_IF CAUTION effects_warn args_warn site_warn request_warn log_warn problems_note "
+    "problem_raise_note envoy_note envoy_problem"
 ).split()
-# The call, or the argument, that makes a statement a warning.
+# The call, or the argument, that makes a statement a warning. UNSAFE_IF is one where its condition is false.
 MARK = re.compile(
     rf"(?<=\W)(?<!\nvoid )(?<!static void )(?<!inline void )(?<!#define )(?:{'|'.join(CALLS)})\("
     r"|\b(?:SEVERITY_WARNING|TELL_WARNING|TELL_NOTE|DOCTOR_WARNING|PROBLEM_NOTE\w*|GAP_[A-Z]+)(?=,| :)|\.if_empty ="
