@@ -12,8 +12,8 @@
 
 /* Limit (Documents): Pairs of port and subset of a DestinationRule that are checked for settings
  * without effect.
- * If exceeded: WEFT1002 if the rule has `tls` for a host outside the mesh. Otherwise it gets no such
- * warnings. */
+ * If exceeded: WEFT1002 if the rule has `tls` for a host outside the mesh. Otherwise it gets no
+ * such warnings. */
 #define USES_MAX           2000u
 #define DEFAULT_EJECTION   10u
 #define DEFAULT_5XX_IN_ROW 5u
