@@ -119,6 +119,11 @@ static bool is_misspelt(const struct typed *t, struct str group, struct str verb
     return is_near(t->words[0], group) && (verb.n == 0 || is_near(t->words[1], verb));
 }
 
+static bool has_near_words(const struct typed *t, struct str group, struct str verb)
+{
+    return verb.n > 0 && is_misspelt(t, group, verb);
+}
+
 static bool is_group(struct str word)
 {
     const struct command *c;
@@ -191,6 +196,8 @@ const char *suggest_command(int argc, char *const *argv, struct arena *a)
         meant = "weft apply -f FILE";
     if (!meant)
         meant = by_table(&t, lacks_group);
+    if (!meant)
+        meant = by_table(&t, has_near_words);
     return meant ? meant : by_table(&t, is_misspelt);
 }
 
