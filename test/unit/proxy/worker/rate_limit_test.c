@@ -389,13 +389,17 @@ TEST(behind_a_balancer_that_says_so_clients_are_told_apart)
     struct listener *l = listener_part(LISTENER_GATEWAY, port, APP_HTTP);
     struct cluster *c = cluster_part("outbound|80||svc.test", CLUSTER_ENDPOINTS);
     struct proxy_node n;
+    struct pattern balancer = {.kind = PATTERN_SUBNET};
     struct origin o;
 
+    CHECK(cidr_parse(STR("127.0.0.0/8"), &balancer.subnet));
     origin_start(&o, "app", ORIGIN_HTTP);
     node_start(&n, 2, 0, NULL, NULL);
     cluster_endpoints(c, &o.port, 1, NULL);
     listener_route(l, c->name.p);
     l->takes_proxy_header = true;
+    l->trusted_proxies = &balancer;
+    l->trusted_proxy_count = 1;
     set_limits(l, &each, 1);
     snapshot_add_cluster(s, c);
     snapshot_add_listener(s, l);
