@@ -708,7 +708,8 @@ void catalog_build(const struct catalog_input *in, struct catalog *c)
     catalog_index(c);
     for (size_t i = 0; i < c->service_count; i++)
         role_holder_choose(c->services[i]);
-    c->gateway_identities = gateway_identities_list(in, a);
+    c->gateway_identities = gateway_identities_list(in, GATEWAY_OF_MESH, a);
+    c->namespace_gateways = gateway_identities_list(in, GATEWAY_OF_NAMESPACE, a);
     catalog_find_gateways(c, in);
     declared_networks_add_gateways(c, in);
     catalog_mark_refusing_gateways(c, in);

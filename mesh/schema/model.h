@@ -257,6 +257,7 @@ struct catalog {
     struct str epoch;
     struct str trust_domain, domain, root_namespace;
     struct str gateway_identities; /* of the callers that may name a client, with blanks; or EVERY_MEMBER */
+    struct str namespace_gateways; /* on the server: those that may do so only in their own namespace */
     struct service **services;
     size_t service_count;
     struct workload **workloads;

@@ -6,6 +6,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/declared_networks.h"
+#include "mesh/catalog/gateway_identities.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
@@ -195,7 +196,8 @@ static void fill(struct view_builder *x, struct host_class *a)
     x->scope = &a->scope;
     x->to.set = NULL;
     x->to.list = &all;
-    view_put_mesh(&x->to);
+    view_put_mesh(&x->to,
+                  gateway_identities_for(x->all, x->namespaces, x->namespace_count, &x->arena));
     if (x->wants_listings)
         view_put_listings_mark(&x->to);
     for (size_t i = 0; i < x->all->service_count; i++)

@@ -230,7 +230,10 @@ static bool changes_gateways(const struct live_catalog *c, const struct catalog_
         !has_gateway(change->come, change->come_count))
         return false;
     registrations_all(&c->registrations, in, a, &all);
-    return !str_eq(gateway_identities_list(&all, a), c->catalog.gateway_identities);
+    return !str_eq(gateway_identities_list(&all, GATEWAY_OF_MESH, a),
+                   c->catalog.gateway_identities) ||
+           !str_eq(gateway_identities_list(&all, GATEWAY_OF_NAMESPACE, a),
+                   c->catalog.namespace_gateways);
 }
 
 bool live_catalog_update(struct live_catalog *c, const struct catalog_input *in,

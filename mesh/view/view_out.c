@@ -328,28 +328,29 @@ void view_put_listings_mark(struct view_out *x)
     put_text(x, STR(LISTINGS_KEY), STR(LISTINGS_KEY), 0);
 }
 
-void view_put_mesh(struct view_out *x)
+void view_put_mesh(struct view_out *x, struct str gateways)
 {
+    const struct str id = key_of(x->arena, STR("mesh"), gateways);
     struct json_writer w = json_writer(&x->text);
 
     if (x->picked) {
         x->picked->trust_domain = x->all->trust_domain;
         x->picked->domain = x->all->domain;
         x->picked->root_namespace = x->all->root_namespace;
-        x->picked->gateway_identities = x->all->gateway_identities;
+        x->picked->gateway_identities = arena_str(&x->picked->arena, gateways);
         return;
     }
-    if (put_cached(x, STR("mesh"), STR("mesh"), 0))
+    if (put_cached(x, id, STR("mesh"), 0))
         return;
     buf_clear(&x->text);
     json_object(&w, NULL);
     json_str(&w, "trustDomain", x->all->trust_domain);
     json_str(&w, "domain", x->all->domain);
     json_str(&w, "rootNamespace", x->all->root_namespace);
-    json_str(&w, "gateways", x->all->gateway_identities);
+    json_str(&w, "gateways", gateways);
     level_write_behaviours(&w);
     json_end(&w);
-    put_text(x, STR("mesh"), STR("mesh"), 0);
+    put_text(x, id, STR("mesh"), 0);
 }
 
 /* A gateway that relays has to know where other networks come in. */
