@@ -60,7 +60,7 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/reserve.h"
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/subscriptions.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/unreachable_file.h"

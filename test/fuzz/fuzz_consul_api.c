@@ -9,9 +9,9 @@
 #include "test/fuzz/isolation.h"
 
 #include "cmd/agent/consul/consul.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/readiness.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"

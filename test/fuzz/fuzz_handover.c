@@ -6,7 +6,7 @@
  *     older FDS TEXT   a packet of the last predecessor whose connection was passed on
  *     new FDS TEXT     a packet of the successor, which connects first if it has to
  *     close WHO        one of these three ends
- *     files TEXT       what the descriptor f holds from now on (cmd/agent/state/unsaved.c)
+ *     files TEXT       what the descriptor f holds from now on (cmd/agent/disk/unsaved.c)
  *     api METHOD TARGET BODY   a request on the agent's socket
  *
  * FDS has a letter for each descriptor: l for a listening socket, c for a connection, and f for a

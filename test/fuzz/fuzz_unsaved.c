@@ -3,7 +3,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "cmd/agent/state/unsaved.h"
+#include "cmd/agent/disk/unsaved.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/backstop.h"
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"

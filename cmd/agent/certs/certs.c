@@ -12,7 +12,7 @@
 #include "cmd/agent/certs/recovery.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/backoff.h"

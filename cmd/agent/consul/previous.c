@@ -2,7 +2,7 @@
 
 #include "cmd/agent/consul/answers.h"
 #include "cmd/agent/consul/definition.h"
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"

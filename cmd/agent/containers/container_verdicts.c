@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/base/array.h"
 #include "mesh/format/json_writer.h"
 

@@ -2,8 +2,8 @@
  * begins, and closed at its first result. Closed records go to a server in order, and wait in
  * deploy-audit.json while none accepts them. One whose response is lost is sent again. A server
  * before release 0.7.0 has no such log. */
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/deploy_parts.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/mem.h"

@@ -1,9 +1,9 @@
 #include <stdio.h>
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/deploy_parts.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/readiness.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/mem.h"

@@ -2,11 +2,11 @@
 
 #include <stdio.h>
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/readiness.h"
 #include "cmd/agent/health/withdrawals.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"

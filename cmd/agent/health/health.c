@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/probe.h"
@@ -10,7 +11,6 @@
 #include "cmd/agent/health/site_check.h"
 #include "cmd/agent/health/withdrawals.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"

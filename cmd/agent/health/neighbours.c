@@ -2,8 +2,8 @@
 
 #include <stdio.h>
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/metric_text.h"

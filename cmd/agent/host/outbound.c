@@ -5,8 +5,8 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/exclude.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"

@@ -2,7 +2,7 @@
 
 #include <sys/stat.h>
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"

@@ -1,7 +1,7 @@
 #include "cmd/agent/link/membership.h"
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"

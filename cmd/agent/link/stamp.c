@@ -1,6 +1,6 @@
 #include "cmd/agent/link/stamp.h"
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/format/json_writer.h"
 
 #define LEFT_BYTES 2048u /* about 75 epochs; older ones are forgotten */

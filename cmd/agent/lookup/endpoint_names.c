@@ -6,8 +6,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/dns/resolved.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/dns.h"

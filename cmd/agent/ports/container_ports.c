@@ -2,10 +2,10 @@
 
 #include <string.h>
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/ports/container_decision.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/base/array.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"

@@ -1,11 +1,11 @@
 #include "cmd/agent/ports/fallback_ports.h"
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/ports/container_ports.h"
 #include "cmd/agent/ports/port_owners.h"
 #include "cmd/agent/ports/retained_ports.h"
 #include "cmd/agent/ports/ssh_ports.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"

@@ -1,7 +1,7 @@
 #include "cmd/agent/ports/loopback_apps.h"
 
 #include "cmd/agent/config/services.h"
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/sockdiag.h"
 

@@ -1,7 +1,7 @@
 #include "cmd/agent/ports/moves.h"
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/ports/port_policies.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"

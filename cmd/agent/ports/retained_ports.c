@@ -2,11 +2,11 @@
 
 #include <string.h>
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/host/added.h"
 #include "cmd/agent/ports/inbound_decision.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/ports/port_owners.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/bounded.h"

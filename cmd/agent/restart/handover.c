@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/routes.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/restart/master.h"
 #include "cmd/agent/restart/predecessor.h"
 #include "cmd/agent/restart/predecessor_callers.h"
@@ -17,7 +18,6 @@
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/version.h"

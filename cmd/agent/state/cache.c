@@ -9,7 +9,7 @@
 
 #include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/coverage.h"
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/subscriptions.h"
 #include "cmd/agent/state/transition.h"
 #include "mesh/base/limits.h"

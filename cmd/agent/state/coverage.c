@@ -1,6 +1,6 @@
 #include "cmd/agent/state/coverage.h"
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/transition_plan.h"
 #include "cmd/agent/state/uplink.h"

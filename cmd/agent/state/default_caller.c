@@ -1,6 +1,6 @@
 #include "cmd/agent/state/default_caller.h"
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/ini.h"

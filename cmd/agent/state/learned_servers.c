@@ -1,6 +1,6 @@
 #include "cmd/agent/state/learned_servers.h"
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/format/json_writer.h"
 
 static const struct state_file file = {

@@ -1,6 +1,6 @@
 #include "cmd/agent/state/reserve.h"
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/subscriptions.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"

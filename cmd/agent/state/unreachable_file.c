@@ -1,7 +1,7 @@
 #include "cmd/agent/state/unreachable_file.h"
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/format/json_writer.h"
 #include "proxy/proxy.h"
 #include "proxy/upstream/health/found_holders.h"

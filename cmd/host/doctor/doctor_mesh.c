@@ -5,10 +5,10 @@
 
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/config/services.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/ports/app_address.h"
 #include "cmd/agent/state/clock.h"
 #include "cmd/agent/state/learned_servers.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/cli/command.h"
 #include "cmd/host/doctor/doctor.h"
 #include "mesh/base/limits.h"

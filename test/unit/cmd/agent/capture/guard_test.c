@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/guard.h"
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/problems.h"

@@ -1,8 +1,8 @@
 /* When an agent asks for certificates while no server answers. */
 #include "cmd/agent/certs/certs.h"
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/backoff.h"
 #include "mesh/os/log.h"

@@ -4,8 +4,8 @@
 #include <sys/stat.h>
 
 #include "cmd/agent/certs/revoked_hosts.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/ejection.h"
 #include "mesh/format/json.h"

@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"

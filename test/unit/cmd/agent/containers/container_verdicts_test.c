@@ -3,7 +3,7 @@
 
 #include <unistd.h>
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "test/test.h"
 
 TEST(the_oldest_container_that_does_not_run_is_forgotten)

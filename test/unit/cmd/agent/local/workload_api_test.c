@@ -4,7 +4,7 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/format/protobuf.h"
 #include "mesh/snapshot/snapshot.h"
 #include "mesh/snapshot/tls_rules.h"

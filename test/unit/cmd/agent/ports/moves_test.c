@@ -3,7 +3,7 @@
 
 #include <unistd.h>
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "test/unit/fixtures/compile_world.h"
 
 #define DOCUMENT(api, kind, ns, name, spec)                                                        \

@@ -3,7 +3,7 @@
 
 #include <unistd.h>
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/os/file.h"
 #include "test/test.h"
 

@@ -6,8 +6,8 @@
  *     WEFT_REPLACED_A_DAY=1000 build/release/test/unit/cmd/server/hosts/churn_test
  */
 #include "cmd/agent/certs/revoked_hosts.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/ejection.h"
 #include "mesh/os/file.h"

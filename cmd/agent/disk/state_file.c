@@ -1,4 +1,4 @@
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 
 #include <fcntl.h>
 #include <stdio.h>

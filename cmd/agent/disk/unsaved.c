@@ -1,4 +1,4 @@
-#include "cmd/agent/state/unsaved.h"
+#include "cmd/agent/disk/unsaved.h"
 
 #include <limits.h>
 #include <stdio.h>

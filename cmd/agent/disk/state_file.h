@@ -13,7 +13,7 @@
 
 #include <limits.h>
 
-#include "cmd/agent/state/unsaved.h"
+#include "cmd/agent/disk/unsaved.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 #include "mesh/format/node.h"

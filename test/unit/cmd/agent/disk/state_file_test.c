@@ -4,7 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cmd/agent/state/state_file.h"
+#include "cmd/agent/disk/state_file.h"
 #include "mesh/os/file.h"
 #include "mesh/os/problems.h"
 
