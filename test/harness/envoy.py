@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import real_envoy
-from mesh import PATIENCE, Failed, wait_until
+from mesh import PATIENCE, Failed, UnixHTTP, wait_until
 
 ADMIN = "127.0.0.1:15000"
 CALLS = "127.0.0.1:9000"  # see fixtures.envoy_hosts.listener
@@ -86,6 +86,13 @@ class Envoy:
         with ThreadPoolExecutor(1) as thread:  # host.http() cuts long answers off
             return thread.submit(get).result()
 
+    def private_page(self, path):
+        """A page that only the admin socket has."""
+        self.admin("/ready")  # the socket already answers while Envoy starts
+        with contextlib.closing(UnixHTTP(self.folder / "admin/admin.sock", PATIENCE)) as connection:
+            connection.request("GET", path)
+            return connection.getresponse().read().decode()
+
     def stats(self, pattern):
         return {k: int(v) for k, v in re.findall(r"^(\S+): (\d+)$", self.admin(f"/stats?filter={pattern}"), re.M)}
 
@@ -95,7 +102,7 @@ class Envoy:
 
     def state(self):
         """kind -> name -> resource in force. Envoy leaves out private keys, and fields that have their default."""
-        sections = json.loads(self.admin("/config_dump?include_eds"))["configs"]
+        sections = json.loads(self.private_page("/config_dump?include_eds"))["configs"]
         state = {kind: {} for kind in DUMPED}
         for kind, (section, items, way) in DUMPED.items():
             for item in [x for s in sections if s["@type"].endswith(f".{section}") for x in s.get(items, [])]:

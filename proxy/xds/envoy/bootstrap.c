@@ -11,6 +11,7 @@
 #define POLL_FAILURES      2    /* in a row, after which Envoy polls the next server */
 #define ADMIN_NAME         "weft-admin"
 #define ADMIN_SOCKET_MODE  0600
+#define PUBLIC_PAGES       "/ready|/stats|/stats/prometheus"
 #define DNS_CLUSTER        "type.googleapis.com/envoy.extensions.clusters.dns.v3.DnsCluster"
 #define DNS_RESOLVER                                                                               \
     "type.googleapis.com/envoy.extensions.network.dns_resolver.cares.v3.CaresDnsResolverConfig"
@@ -114,15 +115,17 @@ static void fill_admin_listener(const struct envoy_bootstrap *b, struct msg m)
     (void)msg_extension(manager, "http_filters[]", "envoy.filters.http.router", MSG_ROUTER);
     msg_word(host, "name", ADMIN_NAME);
     msg_word(host, "domains[]", "*");
-    msg_word(reads, "match.prefix", "/");
+    msg_word(reads, "match.safe_regex.regex", PUBLIC_PAGES);
     msg_word(method, "name", ":method");
     msg_word(method, "string_match.safe_regex.regex", "GET|HEAD");
     msg_word(reads, "route.cluster", ADMIN_NAME);
-    msg_duration(reads, "route.timeout", 0); /* the default would cut a slow dump off */
+    msg_duration(reads, "route.timeout", 0); /* the default would cut a slow scrape off */
     msg_word(others, "match.prefix", "/");
     msg_uint(others, "direct_response.status", 403);
     msg_text(others, "direct_response.body.inline_string",
-             arena_printf(m.arena, "This address only reads. Root can use the socket %.*s\n",
+             arena_printf(m.arena,
+                          "This address only reads /ready, /stats and /stats/prometheus. Root can "
+                          "use the socket %.*s\n",
                           STR_ARG(b->admin_socket)));
 }
 

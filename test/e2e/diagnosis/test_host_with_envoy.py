@@ -42,7 +42,7 @@ def wait_report(host, *texts, env=None):
     wait_until(f"{host.name} reports {texts}", probe, every=0.1)
 
 
-def test_other_accounts_can_only_read_the_admin_pages(api):
+def test_other_accounts_can_read_only_the_pages_for_monitoring(api):
     with Envoy(api) as envoy:
         envoy.wait()
         socket = envoy.folder / "admin/admin.sock"
@@ -52,11 +52,14 @@ def test_other_accounts_can_only_read_the_admin_pages(api):
         def status(*argv):
             return api.run(*NOBODY, "curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", *argv).stdout
 
-        for page in ("ready", "stats", "stats/prometheus", "clusters", "config_dump", "server_info"):
+        for page in ("ready", "stats", "stats/prometheus", "stats?format=prometheus&usedonly"):
             assert status(f"http://{ADMIN}/{page}") == status("--http1.0", f"http://{ADMIN}/{page}") == "200"
-        for page in ("quitquitquit", "drain_listeners", "healthcheck/fail", "runtime_modify?a=1", "logging?level=off"):
             assert status("-XPOST", f"http://{ADMIN}/{page}") == "403"
-            assert status(f"http://{ADMIN}/{page}") == "405"
+        for page in ("", "config_dump", "config_dump?/stats", "stats/../config_dump", "clusters", "server_info"):
+            assert status("--path-as-is", f"http://{ADMIN}/{page}") == "403"
+            assert status("--unix-socket", socket, f"http://envoy/{page}") == "000"
+        for page in ("quitquitquit", "drain_listeners", "healthcheck/fail", "runtime_modify?a=1", "logging?level=off"):
+            assert status("-XPOST", f"http://{ADMIN}/{page}") == status(f"http://{ADMIN}/{page}") == "403"
             assert status("-XPOST", "--unix-socket", socket, f"http://envoy/{page}") == "000"
         assert envoy.admin("/ready") == "LIVE\n"
         assert api.curl("-XPOST", "--unix-socket", socket, "http://envoy/reset_counters").stdout == "OK\n"

@@ -26,6 +26,7 @@ class Hello(http.server.BaseHTTPRequestHandler):
 http.server.ThreadingHTTPServer((sys.argv[2], 8080), Hello).serve_forever()
 """
 API = "http://api:8080/"
+ASK_ENVOY = "curl -s --unix-socket /var/lib/weft-envoy/admin/admin.sock http://envoy"
 CERTIFICATE = "/var/lib/weft/agent/host.crt"
 SITE = "www.example.com"
 
@@ -106,14 +107,14 @@ def test_the_renewal_runs_in_its_sandbox(m):
     api = m["api"]
     assert api.must("systemctl list-timers --no-legend weft-envoy-renew.timer").strip()
     before = api.path(CERTIFICATE).read_text()
-    loaded = api.must("curl -s 127.0.0.1:15000/certs")
+    loaded = api.must(f"{ASK_ENVOY}/certs")
     api.must("systemctl start weft-envoy-renew")
     assert api.path(CERTIFICATE).read_text() != before
 
     def serials(page):
         return set(re.findall(r'"serial_number": "(\w+)"', page))
 
-    wait_until("Envoy has read it", lambda: serials(api.must("curl -s 127.0.0.1:15000/certs")) - serials(loaded))
+    wait_until("Envoy has read it", lambda: serials(api.must(f"{ASK_ENVOY}/certs")) - serials(loaded))
 
 
 def test_an_upgrade_adds_the_drain_time_to_an_older_unit(m):
@@ -139,7 +140,7 @@ def test_an_upgrade_adds_the_drain_time_to_an_older_unit(m):
     api.must("systemctl restart weft-envoy")
     assert file.read_text() == older.replace("ExecStart=envoy", f"ExecStart=envoy{flags}")
     status_says(api, "OK: nothing", 0)
-    assert '"drain_time": "30s"' in api.must("curl -s 127.0.0.1:15000/server_info")
+    assert '"drain_time": "30s"' in api.must(f"{ASK_ENVOY}/server_info")
     wait_until("the server no longer names it", lambda: not is_named())
     assert upgrade() == ""
 

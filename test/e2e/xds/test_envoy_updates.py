@@ -93,7 +93,7 @@ def test_a_command_on_a_host_waits_for_envoys_and_names_one_that_does_not_answer
         said = move(8080)
     assert "has not confirmed" not in said
     for api in "rest", "grpc", "delta":
-        assert f"{web.ip4}:8080" in m[api].envoy.admin("/clusters"), api
+        assert f"{web.ip4}:8080" in m[api].envoy.private_page("/clusters"), api
 
 
 def random_change(m, r, n):
