@@ -206,7 +206,8 @@ const struct command ctl_commands[] = {
      "  weft get hosts\n  weft get all -A -l team=shop\n  weft get gw,vs -A\n  weft get vs reviews -o yaml",
      get_flags, COUNT(get_flags), 1, 2, get_run},
     {"secure", "[SERVICE] [flags]", "Require mutual TLS of callers.",
-     "If no workload is selected, the policy is stored, but the exit code is 1.\n\n"
+     "If no workload is selected, or another policy leaves a service or a namespace open, the policy is stored, but the "
+     "exit code is 1. An exempted port stays open, with a warning.\n\n"
      "  weft secure --check\n  weft secure -n shop\n  weft secure bank --port 8081",
      secure_flags, SECURE_FLAGS, 0, 1, secure_run},
     {"token create", "[flags]", "Create a join token. It is printed once; the server stores only its hash.",

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "cmd/cli/table.h"
+#include "cmd/cli/tell.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/operation/change_wait.h"
 #include "cmd/operation/secure_policy.h"
@@ -185,6 +186,10 @@ static int send_document(const struct args *a, const struct secure_target *t, st
         code = change_wait(a, c.root, SECURE_WAIT_MS, is_json);
     if (code == EXIT_DONE && (has_no_effect(c.root) || may_be_overruled(c.root)))
         code = EXIT_FINDINGS;
+    if (code == EXIT_DONE && t->stays_open && !is_check)
+        code = tell_error(a, EXIT_FINDINGS,
+                          "services still accept plaintext; in each PeerAuthentication above, set "
+                          "mtls.mode to STRICT, and exempt single ports with portLevelMtls");
     if (code == EXIT_DONE && args_has(a, "wait") && !is_json && !t->exceptions)
         printf("mutual TLS is required\n");
     return call_done(&c, code);

@@ -92,6 +92,7 @@ static void warn_of_exception(struct secure_target *t, const struct node *docume
          STR_ARG(node_text(document, "metadata.namespace")),
          STR_ARG(node_text(document, "metadata.name")), port.n ? " on port " : "", STR_ARG(port));
     t->exceptions++;
+    t->stays_open |= port.n == 0;
 }
 
 /* A policy for a narrower scope overrides that of the target. */

@@ -14,6 +14,7 @@ struct secure_target {
     struct str ns, service, port;
     bool is_mesh;
     size_t exceptions; /* policies in this scope that go on allowing plaintext */
+    bool stays_open;   /* one of them does so for whole services, not only for a port */
 };
 
 /* Write the document to apply, and count the exceptions. */

@@ -199,11 +199,17 @@ def test_a_dry_run_forgets_plaintext_that_a_removed_rule_has_caused(m):
 def test_secure_names_the_policies_that_override_it(m):
     spec = "{selector: {matchLabels: {app: web}}, mtls: {mode: PERMISSIVE}, portLevelMtls: {8080: {mode: DISABLE}}}"
     m.apply(f"apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {{name: old}}\nspec: {spec}\n")
-    said = weft(m.control, "secure -n default")
-    assert "default/old takes precedence and allows plaintext;" in said and "plaintext on port 8080" in said
-    assert "mutual TLS is required" not in said
+    for flags in ([], ["--wait"], ["-o", "json"]):
+        done = m.control.weft("secure", "-n", "default", *flags)
+        said = done.stdout + done.stderr
+        assert done.returncode == 1 and "services still accept plaintext" in done.stderr, said
+        assert "default/old takes precedence and allows plaintext;" in said and "plaintext on port 8080" in said
+        assert "mutual TLS is required" not in said
     assert "default/old" in m.control.weft("secure", "--check").stderr
     assert "default/old" not in m.control.weft("secure", "--check", "-n", "other").stderr
+    weft(m.control, "secure web")
+    said = weft(m.control, "secure -n default")
+    assert "plaintext on port 8080" in said and "allows plaintext;" not in said
     m.delete("peerauthentication", "old")
     m.delete("peerauthentication", "default")
 
