@@ -192,7 +192,7 @@ static void on_done(struct change_job *job, enum change_outcome outcome)
     else if (outcome == CHANGE_OUTDATED)
         reply_findings(c->r, 409,
                        job->result.refusal.n
-                           ? job->result.refusal.p
+                           ? arena_str(&c->arena, job->result.refusal).p
                            : "somebody else's change is in the way; nothing was changed",
                        &job->result.conflicts);
     else if (job->result.err.code == ERR_CONFLICT)

@@ -94,7 +94,8 @@ def extreme(host, doc, values, r):
         (path, number if not isinstance(old, str) else duration if re.fullmatch(r"\d+(ms|s|m|h)", old) else text)
         for path, old in leaves(doc["spec"])
         if "\n" not in text or not (ONE_LINE & set(path) or path[-2:] == ("http", "path"))
-        if "outputPayloadToHeader" not in path or re.fullmatch(r"\w*", text)  # apply wants the name of a header
+        # apply wants the name of a header
+        if not ("outputPayloadToHeader" in path or path[-3:-1] == ("request", "remove")) or re.fullmatch(r"\w*", text)
         if "ecdhCurves" not in path  # apply wants a group that it supports
     ]
     valid = []
