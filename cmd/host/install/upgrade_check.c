@@ -24,6 +24,9 @@ struct check {
 
 /* ---- the facts ---- */
 
+/* What only an agent is asked for. The last is gathered from the listeners. */
+static const char *const agent_lists[] = {"agent", "listeners", "clusters", "extensions"};
+
 static void add_single(struct check *c, const char *list, struct node *item)
 {
     struct node *items = node_new(&c->call.arena, NODE_LIST);
@@ -79,6 +82,8 @@ static int read_mesh(struct check *c)
     for (const struct node *n = node_first(call->root, "hosts"); n; n = n->next)
         note_version(c, node_text(n, "version"));
     add_single(c, "status", call->root);
+    for (size_t i = 0; i < COUNT(agent_lists); i++)
+        node_set(c->facts, str_from(agent_lists[i]), node_new(&call->arena, NODE_LIST));
     for (size_t i = 0; i < COUNT(lists); i++) {
         if (call_send(call, "GET", str_from(lists[i][1]), "application/json", NULL, STR_NONE,
                       &ignored) == 0 &&
@@ -89,6 +94,37 @@ static int read_mesh(struct check *c)
     if (unsafe)
         node_set(c->facts, STR("unsafe"), unsafe);
     return -1;
+}
+
+/* Add the status of an agent, with `name` and `callsAsService`. */
+static void add_agent(struct check *c, struct node *status)
+{
+    struct arena *a = &c->call.arena;
+    const struct str identity = node_text(status, "callsAs");
+
+    node_set(status, STR("name"), node_string(a, node_text(status, "host")));
+    node_set(
+        status, STR("callsAsService"),
+        node_bool(a, !c->is_standalone && identity.n > 0 && !str_contains(identity, "/sa/host-")));
+    add_single(c, "agent", status);
+}
+
+static void add_configuration(struct check *c, const struct node *dump)
+{
+    struct arena *a = &c->call.arena;
+    struct node *extensions = node_new(a, NODE_LIST);
+    struct node *listeners = node_get(dump, STR("listeners"));
+    struct node *clusters = node_get(dump, STR("clusters"));
+
+    for (const struct node *l = listeners ? listeners->first : NULL; l; l = l->next) {
+        for (const struct node *n = node_first(l, "extensions"); n; n = n->next)
+            node_append(extensions, node_copy(a, n));
+    }
+    node_set(c->facts, STR("extensions"), extensions);
+    if (listeners)
+        node_set(c->facts, STR("listeners"), node_copy(a, listeners));
+    if (clusters)
+        node_set(c->facts, STR("clusters"), node_copy(a, clusters));
 }
 
 /* Returns -1, or an exit code. */
@@ -105,6 +141,11 @@ static int read_agent(struct check *c)
     c->local = node_text(c->call.root, "version");
     note_version(c, c->local);
     c->is_standalone = str_eq(node_text(c->call.root, "mode"), STR("standalone"));
+    if (c->call.root)
+        add_agent(c, c->call.root);
+    if (call_send(&c->call, "GET", STR("/config_dump"), "application/json", NULL, STR_NONE, &err))
+        return command_failed(&err);
+    add_configuration(c, c->call.root);
     return -1;
 }
 
@@ -167,33 +208,52 @@ static struct node *find_steps(struct check *c)
 
 /* ---- printing ---- */
 
-static void print_step(const struct node *item)
+static void print_names(const struct node *item, const char *before, const char *after)
 {
     const struct node *names = node_get(item, STR("names"));
     size_t shown = 0;
 
+    if (!names || !names->first)
+        return;
+    for (const struct node *n = names->first; n && shown < NAMES_SHOWN; n = n->next, shown++)
+        printf("%s%.*s", shown ? ", " : before, STR_ARG(n->text));
+    if (names->count > shown)
+        printf(" and %zu more", names->count - shown);
+    printf("%s", after);
+}
+
+static void print_step(const struct node *item)
+{
+    const struct str condition = node_text(item, "condition");
+
     printf("- ");
-    if (!str_eq(node_text(item, "condition"), STR("Always"))) {
-        printf("%.*s", STR_ARG(node_text(item, "condition")));
-        for (const struct node *n = node_is_true(item, "certain") ? node_first(item, "names")
-                                                                  : NULL;
-             n && shown < NAMES_SHOWN; n = n->next)
-            printf("%s%.*s", shown++ ? ", " : " (", STR_ARG(n->text));
-        if (shown > 0 && names && names->count > shown)
-            printf(" and %zu more", names->count - shown);
-        printf("%s%s\n  ", shown ? ")" : "", node_is_true(item, "certain") ? "." : "?");
+    if (!node_is_true(item, "certain")) {
+        printf("%.*s?", STR_ARG(condition));
+        print_names(item, " Check ", ".");
+        printf("\n  ");
+    } else if (!str_eq(condition, STR("Always"))) {
+        printf("%.*s", STR_ARG(condition));
+        print_names(item, " (", ")");
+        printf(".\n  ");
     }
     printf("%.*s\n", STR_ARG(node_text(item, "text")));
 }
 
+enum certainty {
+    CERTAIN,
+    POSSIBLE,
+    NAMED, /* possible, for documents or hosts that can be named */
+};
+
 /* Print the steps that have this effect, under a heading. Returns their number. */
-static size_t print_group(const struct node *items, const char *heading, bool is_certain,
+static size_t print_group(const struct node *items, const char *heading, enum certainty wanted,
                           const char *effect)
 {
     size_t count = 0;
 
     for (const struct node *n = items->first; n; n = n->next) {
-        if (node_is_true(n, "certain") != is_certain ||
+        if (node_is_true(n, "certain") != (wanted == CERTAIN) ||
+            (wanted == NAMED && !node_first(n, "names")) ||
             !str_eq(str_from(effect), node_text(n, "effect")))
             continue;
         if (count++ == 0)
@@ -206,6 +266,7 @@ static size_t print_group(const struct node *items, const char *heading, bool is
 static void print_text(const struct check *c, const struct node *items)
 {
     const bool has_mesh = node_get(c->facts, STR("status")) != NULL;
+    const enum certainty others = args_has(c->call.args, "all") ? POSSIBLE : NAMED;
     struct screen_page page;
     size_t shown;
 
@@ -219,18 +280,16 @@ static void print_text(const struct check *c, const struct node *items)
             "The documents of a standalone agent are not examined; the manual lists all steps.\n");
     else if (!has_mesh)
         printf("For the steps of the whole mesh, run weft upgrade check on the server.\n");
-    shown = print_group(items, "Calls can fail", true, "outage");
-    shown += print_group(items, "Calls can fail, if the answer is yes", false, "outage");
-    shown += print_group(items, "Before or during the upgrade", true, "action");
-    shown += print_group(items, "After the upgrade; the running release does not know these", true,
-                         "after");
-    shown += print_group(items, "Changes", true, "change");
-    if (args_has(c->call.args, "all")) {
-        shown += print_group(items, "Before or during the upgrade, if the answer is yes", false,
-                             "action");
-        shown += print_group(items, "After the upgrade, if the answer is yes", false, "after");
-        shown += print_group(items, "Changes, if the answer is yes", false, "change");
-    }
+    shown = print_group(items, "Calls can fail", CERTAIN, "outage");
+    shown += print_group(items, "Calls can fail, if the answer is yes", POSSIBLE, "outage");
+    shown += print_group(items, "Before or during the upgrade", CERTAIN, "action");
+    shown +=
+        print_group(items, "Before or during the upgrade, if the answer is yes", others, "action");
+    shown += print_group(items, "After the upgrade; the running release does not know these",
+                         CERTAIN, "after");
+    shown += print_group(items, "After the upgrade, if the answer is yes", others, "after");
+    shown += print_group(items, "Changes", CERTAIN, "change");
+    shown += print_group(items, "Changes, if the answer is yes", others, "change");
     if (shown < items->count)
         printf(
             "\n%zu further steps depend on your hosts, scripts and monitoring: weft upgrade check "

@@ -102,14 +102,14 @@ static bool holds_all(const struct node *item, struct str terms, struct arena *a
     return true;
 }
 
-/* Name a document, a service, its endpoints or a host. Other items have no name. */
+/* Name a document, a service, its endpoints, a host, or a part of an agent's configuration. */
 static struct str name_of(const struct node *item, struct arena *a)
 {
     struct str ns = node_text(item, "namespace"), name = node_text(item, "name"),
                key = node_text(item, "service");
     size_t at;
 
-    if (node_text(item, "kind").n)
+    if (node_get(item, STR("metadata")))
         return arena_printf(a, "%.*s %.*s/%.*s", STR_ARG(node_text(item, "kind")),
                             STR_ARG(node_text(item, "metadata.namespace")),
                             STR_ARG(node_text(item, "metadata.name")));
@@ -143,7 +143,7 @@ struct upgrade_matches upgrade_query_run(const struct node *facts, const char *q
                 continue;
             m.has_any = true;
             m.has_local |= str_eq(list_name, STR("machine"));
-            name = name_of(item, a);
+            name = terms.n > 0 ? name_of(item, a) : STR_NONE;
             if (name.n > 0 && !map_put(&seen, name, &seen))
                 node_append(m.names, node_string(a, name));
         }

@@ -10,7 +10,8 @@
  *   PATH~A,B   has a key or a text, at any depth, that contains one of these in any case
  *   PATH#N     is a list of at least N elements
  *
- * A path that crosses a list holds if it does for any element.
+ * A path that crosses a list holds if it does for any element. An alternative without terms holds
+ * for every item, and names none.
  *
  * Ownership: results are in the arena.
  * Threads:   pure, any.

@@ -25,6 +25,6 @@ const struct upgrade_step *upgrade_step_at(size_t i); /* NULL past the end */
 enum upgrade_verdict { UPGRADE_DOES_NOT_APPLY, UPGRADE_MAY_APPLY, UPGRADE_APPLIES };
 
 /* Judge a condition by the facts (upgrade_query.h). *names is a list of what it holds for. Without
- * the list `status`, no server was asked, and only what this machine proves applies. */
+ * the list `status`, no server was asked, and a list that is absent counts as empty. */
 enum upgrade_verdict upgrade_judge(const struct upgrade_condition *c, const struct node *facts,
                                    struct arena *a, const struct node **names);

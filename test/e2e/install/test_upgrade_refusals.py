@@ -88,7 +88,7 @@ def test_a_gateway_with_the_proxy_protocol_is_refused_until_its_balancer_is_list
 def test_upgrade_check_refuses_until_the_level_is_raised(monkeypatch):
     new = binary()
     people = "Programs with a person's account call from a host that has a service"
-    accepted = ("", [people]), ("", [])
+    accepted = ("", [people]), ("", [people])
 
     def check(host):
         done, text = host.run(new, "upgrade", "check", "-o", "json"), host.run(new, "upgrade", "check")
@@ -121,6 +121,31 @@ def test_upgrade_check_refuses_until_the_level_is_raised(monkeypatch):
         restart(direct_grpc="false")
         assert "has direct_grpc = false" in check(control)[0]
         wait_until("the host refuses", lambda: LOW_AGENT in check(web)[0])
+
+
+def test_upgrade_check_names_what_a_step_may_concern(monkeypatch):
+    new = binary()
+    monkeypatch.setenv("WEFT_BIN", program_of(LAST))
+    of_web = {"selector": {"matchLabels": {"app": "web"}}}
+    script = {**of_web, "lua": {"inlineCode": "function envoy_on_request(h) end"}}
+    deny = {**of_web, "action": "DENY", "rules": [{"from": [{"source": {"principals": ["*/sa/web"]}}]}]}
+
+    def check(host):
+        return " ".join(host.run(new, "upgrade", "check").stdout.split())
+
+    with Mesh() as m:
+        control = m.server()
+        web, bare = m.host("web").service("web", 8080, protocol="http").join(), m.host("bare").join()
+        for group, kind, spec in (
+            ("extensions.istio.io/v1alpha1", "TrafficExtension", script),
+            ("security.istio.io/v1", "AuthorizationPolicy", deny),
+        ):
+            m.apply(json.dumps({"apiVersion": group, "kind": kind, "metadata": {"name": "a"}, "spec": spec}))
+        for said in check(control), check(web.settle()):
+            assert "A Lua script can fail? Check TrafficExtension default/a." in said
+            assert "from a host that has a service? Check web." in said
+        assert "by their identity (AuthorizationPolicy default/a)." in check(control)
+        assert "Calls can fail" not in check(bare.settle())
 
 
 def test_the_rpm_begins_with_the_script(tmp_path):

@@ -56,6 +56,17 @@ TEST(a_query_names_the_items_that_pass_all_terms)
     arena_done(&a);
 }
 
+TEST(a_list_without_terms_names_nothing)
+{
+    struct upgrade_matches m;
+    struct arena a;
+
+    arena_init(&a);
+    m = upgrade_query_run(facts_of(MESH, &a), "documents", &a);
+    CHECK(m.has_any && m.names->count == 0);
+    arena_done(&a);
+}
+
 TEST(what_cannot_be_seen_may_apply)
 {
     static const struct {
@@ -71,6 +82,9 @@ TEST(what_cannot_be_seen_may_apply)
          {true, "", "operators role=edit"},
          UPGRADE_MAY_APPLY}, /* the role may not list them */
         {"{'machine':[{}]}", {false, "", "status; machine isStandalone"}, UPGRADE_DOES_NOT_APPLY},
+        {"{'agent':[{'callsAsService':true}]}",
+         {false, "", "hosts services; agent callsAsService"},
+         UPGRADE_MAY_APPLY},
     };
     const struct node *names;
     struct arena a;
@@ -121,8 +135,9 @@ TEST(every_condition_names_lists_kinds_and_fields_that_exist)
         while (str_next(&rest, ';', &terms)) {
             terms = str_trim(terms);
             CHECK(str_next(&terms, ' ', &list));
-            CHECK(str_has_word(
-                STR("status documents services endpoints hosts tokens operators machine"), list));
+            CHECK(str_has_word(STR("status documents unsafe services endpoints hosts tokens "
+                                   "operators machine agent listeners clusters extensions"),
+                               list));
             if (str_eq(list, STR("documents")))
                 check_fields(terms, &a);
         }
