@@ -124,7 +124,8 @@ static struct str find_failure(const struct stream_info *s)
     if (s->outcome == OUTCOME_OVERFLOW && !s->failure[0]) /* the other limits name themselves */
         return STR("too many requests at a time (http2MaxRequests)");
     if (is_refused_host(s))
-        return STR("the caller used the identity of its host, not that of a service");
+        return STR("the caller used the identity of its host; to call as a service, it needs "
+                   "run_as, unit or default_caller in services.d");
     return s->failure[0] ? str_from(s->failure) : STR_NONE;
 }
 

@@ -160,4 +160,5 @@ def test_failures_tell_the_identity_of_a_host_from_that_of_a_service(m):
     for caller, is_host in (("data", True), ("web", False)):
         wait_until("the refusal is listed", lambda: refusals(caller))
         assert {"the identity of its host" in line for line in refusals(caller)} == {is_host}
+        assert {"unit or default_caller in services.d" in line for line in refusals(caller)} == {is_host}
     m.delete("authorizationpolicy", "none")
