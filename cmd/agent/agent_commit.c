@@ -351,7 +351,9 @@ int agent_compile_commit(struct agent *a, struct resources *r, struct str epoch,
     int64_t save_ms = a->save_timer.at_ms;
     struct catalog c;
 
+    moves_take_selectors(a->state.moves, r);
     if (read_catalog(r, epoch, revision, &c, f) || agent_commit_catalog(a, &c, f)) {
+        moves_take_selectors(a->state.moves, &a->state.held);
         catalog_done(&c);
         return -1;
     }

@@ -59,11 +59,13 @@ static int release_port(const struct args *args, const char *text)
     (void)snprintf(path, sizeof(path), "/capture/release?port=%u", (unsigned)port);
     buf_init(&answer, LIMIT_API_BODY_BYTES);
     code = agent_request(args, "POST", str_from(path), STR_NONE, &answer);
-    buf_done(&answer);
     if (code == EXIT_DONE && output_is_json(args))
         print_release(true);
+    else if (code == EXIT_DONE && str_starts(buf_str(&answer), STR("in use")))
+        printf("port %u serves again, under the policies that now apply to it\n", (unsigned)port);
     else if (code == EXIT_DONE)
         printf("port %u is no longer guarded\n", (unsigned)port);
+    buf_done(&answer);
     return code;
 }
 

@@ -2,11 +2,13 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/protection.h"
 
 bool selectors_is_access_policy(const struct object *o)
 {
@@ -39,6 +41,21 @@ bool selectors_may_guard(const struct catalog *c, const struct object *o,
             return true;
     }
     return false;
+}
+
+bool selectors_may_restrict(const struct object *o)
+{
+    const enum kind_id kind = o->meta.kind->id;
+
+    if (kind == KIND_RATE_LIMIT || kind == KIND_WASM_PLUGIN || kind == KIND_TRAFFIC_EXTENSION)
+        return protection_is_in(o);
+    return selectors_is_access_policy(o);
+}
+
+struct str selectors_document_name(const struct object *o, struct arena *a)
+{
+    return arena_printf(a, "%s/%.*s/%.*s", o->meta.kind->name, STR_ARG(o->meta.ns),
+                        STR_ARG(o->meta.name));
 }
 
 bool selectors_is_listed(const struct labels *labels)
@@ -75,6 +92,39 @@ void selectors_add(struct selectors *list, struct str ns, const struct labels *l
         list->is_incomplete = true;
 }
 
+void selectors_add_document(struct selectors *list, const struct object *o)
+{
+    for (size_t i = 0; i < list->document_count; i++) {
+        if (list->documents[i] == o)
+            return;
+    }
+    if (list->document_count < SELECTORS_MAX)
+        NEXT_SLOT(list->documents, list->document_count, SELECTORS_MAX) = o;
+    else
+        list->lacks_documents = true;
+}
+
+static int compare_names(const void *x, const void *y)
+{
+    return str_cmp(*(const struct str *)x, *(const struct str *)y);
+}
+
+static void write_documents(const struct selectors *list, struct json_writer *w)
+{
+    struct str names[SELECTORS_MAX];
+    struct arena a;
+
+    arena_init(&a);
+    for (size_t i = 0; i < list->document_count; i++)
+        names[i] = selectors_document_name(list->documents[i], &a);
+    qsort(names, list->document_count, sizeof(*names), compare_names);
+    json_array(w, "documents");
+    for (size_t i = 0; i < list->document_count; i++)
+        json_str(w, NULL, names[i]);
+    json_end(w);
+    arena_done(&a);
+}
+
 void selectors_write(struct selectors *list, struct buf *json)
 {
     struct json_writer w = json_writer(json);
@@ -97,10 +147,29 @@ void selectors_write(struct selectors *list, struct buf *json)
         json_end(&w);
     }
     json_end(&w);
+    if (!list->is_incomplete && !list->lacks_documents)
+        write_documents(list, &w);
     json_end(&w);
 }
 
 /* ---- on an agent ---- */
+
+bool selectors_read_documents(const struct resource *resource, struct arena *a, struct str *out)
+{
+    struct node *root = NULL;
+    struct err ignored; /* catalog_read() reports it */
+    struct buf names;
+
+    if (resource && (json_read((struct str){resource->json, resource->n}, a, &root, &ignored) ||
+                     !node_get(root, STR("documents"))))
+        return false;
+    buf_init(&names, SIZE_MAX); /* it is shorter than the resource */
+    for (const struct node *n = root ? node_first(root, "documents") : NULL; n; n = n->next)
+        buf_printf(&names, "%.*s ", STR_ARG(n->text));
+    *out = arena_str(a, buf_str(&names));
+    buf_done(&names);
+    return true;
+}
 
 static bool selects(const struct node *selector, const struct local_service *s)
 {

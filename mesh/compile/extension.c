@@ -13,6 +13,7 @@
 #include "mesh/format/json.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/wasm.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/extension.h"
@@ -234,6 +235,7 @@ static struct extension *make_extension(const struct compiler *b, const struct c
 
     e->name = arena_printf(a, "%s %.*s/%.*s", m->kind->name, STR_ARG(m->ns), STR_ARG(m->name));
     e->phase = c->phase;
+    e->guards = protection_extension_guards(c->object);
     if (c->lua) {
         e->kind = EXTENSION_LUA;
         e->code = arena_str(a, c->lua->code);

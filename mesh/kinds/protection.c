@@ -1,5 +1,6 @@
 #include "mesh/kinds/protection.h"
 
+#include "mesh/expr/script.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
@@ -69,6 +70,30 @@ static bool extension_may_refuse(const struct object *o)
         return module_may_refuse(o, &p->module, p->phase);
     return t->lua ? protection_script_refuses(t->lua, t->phase)
                   : module_may_refuse(o, t->wasm, t->phase);
+}
+
+static bool script_fails_open(struct str code)
+{
+    struct err ignored; /* a script that does not load refuses */
+    struct script *s =
+        str_contains(code, SCRIPT_FAIL_STRATEGY) ? script_new(code, NULL, NULL, &ignored) : NULL;
+    const bool does = s && !script_fails_closed(s);
+
+    script_free(s);
+    return does;
+}
+
+bool protection_extension_guards(const struct object *o)
+{
+    const struct traffic_extension *t = o->spec;
+    const struct wasm_plugin *p = o->spec;
+
+    if (!extension_may_refuse(o))
+        return false;
+    if (o->meta.kind->id == KIND_WASM_PLUGIN)
+        return p->module.fail != FAIL_STRATEGY_OPEN;
+    return t->lua ? !script_fails_open(t->lua->code)
+                  : t->wasm && t->wasm->fail != FAIL_STRATEGY_OPEN;
 }
 
 static bool has_strict(const struct peer_authentication *p)

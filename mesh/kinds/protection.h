@@ -12,6 +12,9 @@ struct gateway_server;
 
 /* Does the document refuse, limit or encrypt some calls? */
 bool protection_is_in(const struct object *o);
+/* May the WasmPlugin or TrafficExtension refuse calls, and is it without FAIL_OPEN? This may load
+ * its script. */
+bool protection_extension_guards(const struct object *o);
 /* Is the node a value that selects calls to be refused or limited? */
 bool protection_depends_on(const struct object *o, const struct node *value);
 

@@ -59,6 +59,7 @@ struct extension {
     enum extension_kind kind;
     enum extension_phase phase;
     enum extension_failure failure;
+    bool guards;                    /* it may refuse calls, and is without FAIL_OPEN */
     struct str code;                /* EXTENSION_LUA */
     struct extension_module module; /* EXTENSION_WASM */
     struct extension_alias *aliases;

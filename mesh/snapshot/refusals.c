@@ -33,10 +33,19 @@ static bool has_authorization(const struct listener *l)
     return has;
 }
 
+static bool has_guarding_extension(const struct listener *l)
+{
+    for (size_t i = 0; l->kind == LISTENER_INBOUND && i < l->extension_count; i++) {
+        if (l->extensions[i]->guards)
+            return true;
+    }
+    return false;
+}
+
 bool listener_refuses_callers(const struct listener *l)
 {
     return l->mtls == MTLS_STRICT || l->tls || (l->token_count > 0 && l->protocol != APP_TCP) ||
-           has_authorization(l);
+           has_authorization(l) || has_guarding_extension(l);
 }
 
 bool snapshot_admits_all_members(const struct snapshot *s, uint16_t port)

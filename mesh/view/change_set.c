@@ -346,7 +346,7 @@ static void mark_selector(struct change_set *t, const struct catalog *c, const s
 {
     const struct labels *labels = view_selector_of(o);
 
-    if (!selectors_is_listed(labels) || !(selectors_is_access_policy(o) || defines_services(o)))
+    if (!selectors_is_listed(labels) || !(selectors_may_restrict(o) || defines_services(o)))
         return;
     if (labels_have_key(labels, STR("app")))
         change_set_add(t, VIEW_LABEL, STR("app"), labels_get(labels, STR("app")));

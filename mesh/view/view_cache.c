@@ -128,7 +128,7 @@ void view_cache_index(struct view_cache *x, struct object *o, bool is_added)
         set_listed(x, list_key(LIST_CLIENT_CREDENTIALS, STR_NONE, STR_NONE, STR_NONE), o, is_added);
     for (; target && (t = policy_target_at(target, targets)); targets++)
         set_listed(x, list_key(LIST_TARGET, o->meta.ns, t->name, STR_NONE), o, is_added);
-    if (selectors_is_access_policy(o) && (targets > 0 || selectors_is_listed(labels)))
+    if (selectors_may_restrict(o) && (targets > 0 || selectors_is_listed(labels)))
         set_listed(x,
                    list_key(LIST_SELECTORS, o->meta.ns, labels_get(labels, STR("app")), STR_NONE),
                    o, is_added);

@@ -1,14 +1,19 @@
 /* Lists the selectors of access policies that the services of a host could match. */
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/selectors.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/view/view_parts.h"
 
-static void add_selector(struct selectors *to, struct str ns, const struct labels *labels,
-                         struct str app)
+static void add_selector(struct selectors *to, const struct object *o, struct str ns,
+                         const struct labels *labels, struct str app)
 {
-    if (selectors_is_listed(labels) &&
-        (!labels_have_key(labels, STR("app")) || str_eq(labels_get(labels, STR("app")), app)))
+    if (!selectors_is_listed(labels) ||
+        (labels_have_key(labels, STR("app")) && !str_eq(labels_get(labels, STR("app")), app)))
+        return;
+    if (selectors_is_access_policy(o))
         selectors_add(to, ns, labels);
+    if (protection_is_in(o))
+        selectors_add_document(to, o);
 }
 
 static void add_policy(const struct view_builder *x, const struct object *o,
@@ -18,14 +23,14 @@ static void add_policy(const struct view_builder *x, const struct object *o,
     const struct str app = labels_get(&s->labels, STR("app"));
     const struct target_ref *t;
 
-    add_selector(to, str_eq(o->meta.ns, x->all->root_namespace) ? STR_NONE : o->meta.ns,
+    add_selector(to, o, str_eq(o->meta.ns, x->all->root_namespace) ? STR_NONE : o->meta.ns,
                  view_selector_of(o), app);
     for (size_t i = 0; target && str_eq(o->meta.ns, s->ns) && (t = policy_target_at(target, i));
          i++) {
         const struct object *service = catalog_target(x->all, o->meta.ns, t);
 
         if (service)
-            add_selector(to, o->meta.ns, catalog_service_selector(service), app);
+            add_selector(to, o, o->meta.ns, catalog_service_selector(service), app);
     }
 }
 
@@ -54,7 +59,7 @@ void view_put_selectors(struct view_builder *x)
             add_policies(x, namespaces[k], labels_get(&s->labels, STR("app")), s, &list);
         }
     }
-    if (list.count == 0)
+    if (list.count == 0 && list.document_count == 0)
         return;
     buf_clear(&x->to.text);
     selectors_write(&list, &x->to.text);

@@ -757,8 +757,9 @@ static void post_undrain(struct agent_parts *a, struct serve_request *r, const s
 
 static void post_release(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
-    if (!moves_release(a->state->moves, (uint16_t)q->port) &&
-        !retained_ports_release(a->retained_ports, (uint16_t)q->port))
+    if (moves_release(a->state->moves, (uint16_t)q->port))
+        serve_answer(r, 200, "text/plain", STR("in use\n"));
+    else if (!retained_ports_release(a->retained_ports, (uint16_t)q->port))
         serve_answer(r, 404, "text/plain",
                      STR("this port is not retained; the guard of a port that is in use goes with "
                          "its rules, or with its service in services.d\n"));

@@ -6,10 +6,12 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
+#include "mesh/catalog/selectors.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/container_port.h"
+#include "mesh/snapshot/app_protocol.h"
 
 struct instance {
     /* As it is declared. */
@@ -20,7 +22,8 @@ struct instance {
     bool is_written;     /* a file declares it */
 
     /* Its last state that lost nothing. */
-    uint64_t digest; /* of the name and the labels; 0: it has not served yet */
+    uint64_t digest;     /* of the name, the labels and the protocol; 0: it has not served yet */
+    uint64_t app_digest; /* of the name and the label `app` */
     struct str accepted_ns;
     struct restrictions restrictions;
     bool has_new_port;    /* the policies have not yet been found to cover it */
@@ -29,6 +32,8 @@ struct instance {
     /* Why it is closed. This is not stored. */
     struct str document;  /* empty: it is not */
     uint16_t missed_port; /* that the document restricts; 0: it no longer selects the instance */
+    bool lacks_http;      /* the document selects it, but works only for HTTP */
+    bool follows_delete;  /* the agent will learn if the document is deleted */
 };
 
 struct instance_list {
@@ -40,9 +45,10 @@ struct instance_list {
 struct moves {
     struct agent_state *agent;
     struct instance_list now, next;
-    struct self self; /* its services are in `next`, and then in `now` */
-    bool knows_past;  /* `now` lacks no instance that has served here */
-    char *stored;     /* the text of the file; NULL: not known */
+    struct self self;           /* its services are in `next`, and then in `now` */
+    bool knows_past;            /* `now` lacks no instance that has served here */
+    struct resource *selectors; /* may be NULL */
+    char *stored;               /* the text of the file; NULL: not known */
 };
 
 #define EACH_INSTANCE(x, list)                                                                     \
@@ -69,7 +75,8 @@ static const struct state_file moves_file = {
 static const char *const kind_words[RESTRICTION_KINDS] = {
     [RESTRICTION_STRICT] = "strict", [RESTRICTION_ALLOW] = "allow",
     [RESTRICTION_TOKENS] = "tokens", [RESTRICTION_DENY] = "deny",
-    [RESTRICTION_CUSTOM] = "custom", [RESTRICTION_EXTENSION] = "extensions"};
+    [RESTRICTION_CUSTOM] = "custom", [RESTRICTION_EXTENSION] = "extensions",
+    [RESTRICTION_LIMIT] = "limits"};
 
 static void write_instance(struct json_writer *w, const struct instance *x)
 {
@@ -83,6 +90,7 @@ static void write_instance(struct json_writer *w, const struct instance *x)
     json_uint(w, "namedPort", x->named_port);
     json_flag(w, "written", x->is_written);
     json_strf(w, "digest", "%llu", (unsigned long long)x->digest);
+    json_strf(w, "appDigest", "%llu", (unsigned long long)x->app_digest);
     json_str(w, "acceptedNamespace", x->accepted_ns);
     json_flag(w, "newPort", x->has_new_port);
     json_uint(w, "formerPort", x->former_port);
@@ -117,6 +125,7 @@ static struct instance read_instance(const struct node *n)
                          .named_port = read_port(n, "namedPort"),
                          .is_written = node_is_true(n, "written"),
                          .digest = str_uint_or_zero(node_text(n, "digest"), UINT64_MAX),
+                         .app_digest = str_uint_or_zero(node_text(n, "appDigest"), UINT64_MAX),
                          .accepted_ns = node_text(n, "acceptedNamespace"),
                          .has_new_port = node_is_true(n, "newPort"),
                          .former_port = read_port(n, "formerPort")};
@@ -188,8 +197,17 @@ void moves_free(struct moves *m)
         return;
     arena_done(&m->now.arena);
     arena_done(&m->next.arena);
+    resource_unref(m->selectors);
     mem_free(m->stored);
     mem_free(m);
+}
+
+void moves_take_selectors(struct moves *m, const struct resources *r)
+{
+    struct resource *next = map_get(&r->by_key, STR(SELECTORS_KEY));
+
+    resource_unref(m->selectors);
+    m->selectors = next ? resource_ref(next) : NULL;
 }
 
 /* ---- which instance has become which ---- */
@@ -263,6 +281,7 @@ static void inherit(struct instance *x, const struct instance *from, struct aren
     const uint16_t accepted_port = from->has_new_port ? from->former_port : from->named_port;
 
     x->digest = from->digest;
+    x->app_digest = from->app_digest;
     x->accepted_ns = arena_str(a, from->accepted_ns);
     x->restrictions = from->restrictions;
     for (enum restriction_kind kind = 0; kind < RESTRICTION_KINDS; kind++)
@@ -323,8 +342,18 @@ static void follow_edit(const struct moves *m, struct instance_list *next)
 
 /* ---- what the policies say ---- */
 
+static bool is_tcp(const struct local_service *s)
+{
+    return app_protocol_of(s->protocol) == APP_TCP;
+}
+
+static uint64_t app_digest_of(const struct local_service *s)
+{
+    return xxh64(labels_get(&s->labels, STR("app")), xxh64(s->name, xxh64(s->ns, 0)));
+}
+
 /* The agent's own labels change by themselves. */
-static uint64_t digest_of(const struct local_service *s)
+static uint64_t labels_digest_of(const struct local_service *s)
 {
     uint64_t digest = xxh64(s->name, xxh64(s->ns, 0));
 
@@ -334,7 +363,12 @@ static uint64_t digest_of(const struct local_service *s)
         if (!str_starts(l->key, STR("weft/")))
             digest += xxh64(l->value, xxh64(l->key, 1));
     }
-    return digest | 1;
+    return digest;
+}
+
+static uint64_t digest_of(const struct local_service *s)
+{
+    return (labels_digest_of(s) + (is_tcp(s) ? 2 : 0)) | 1;
 }
 
 static bool misses(const struct catalog *c, const struct local_service *s, uint16_t port,
@@ -343,8 +377,7 @@ static bool misses(const struct catalog *c, const struct local_service *s, uint1
     const struct object *o = port_policies_find_missed(c, s, port);
 
     if (o) {
-        x->document = arena_printf(a, "%s/%.*s/%.*s", o->meta.kind->name, STR_ARG(o->meta.ns),
-                                   STR_ARG(o->meta.name));
+        x->document = selectors_document_name(o, a);
         x->missed_port = port;
     }
     return o != NULL;
@@ -370,6 +403,24 @@ static bool is_uncovered(const struct catalog *c, const struct local_service *s,
 {
     return x->has_new_port && (find_missed_port(c, s, all, x, a) ||
                                (x->is_written && misses(c, s, x->service_port, x, a)));
+}
+
+/* Does `s`, as which `x` is now declared, lack a restriction that `x` had? `x` is told which. */
+static bool loses_restriction(struct moves *m, const struct catalog *c, struct instance *x,
+                              const struct local_service *s, const struct restrictions *now,
+                              const struct restrictions *with_http)
+{
+    const bool has_same_namespace = str_eq(x->accepted_ns, x->ns);
+    struct restrictions before = x->restrictions;
+
+    x->follows_delete = x->app_digest == app_digest_of(s) &&
+                        port_policies_drop_deleted(&before, c, m->selectors, &m->next.arena);
+    x->document = port_policies_find_lost(&before, with_http, has_same_namespace);
+    if (x->document.n == 0) {
+        x->document = port_policies_find_lost(&before, now, has_same_namespace);
+        x->lacks_http = x->document.n > 0;
+    }
+    return x->document.n > 0;
 }
 
 /* While an edit is under way, the port may still serve under the former name or labels. `names` has
@@ -399,15 +450,16 @@ static void judge(struct moves *m, const struct catalog *c, struct instance *x,
     }
     if (!x->is_written || x->document.n)
         return;
-    now = port_policies_list(c, names, count, a);
+    now = port_policies_list(c, names, count, is_tcp(accepted ? accepted : declared), a);
     if (!accepted) {
-        x->document =
-            port_policies_find_lost(&x->restrictions, &now, str_eq(x->accepted_ns, x->ns));
-        if (x->document.n)
+        const struct restrictions with_http = port_policies_list(c, names, count, false, a);
+
+        if (loses_restriction(m, c, x, declared, &now, &with_http))
             return;
         accepted = declared;
     }
     x->digest = digest_of(accepted);
+    x->app_digest = app_digest_of(accepted);
     x->accepted_ns = arena_str(a, accepted->ns);
     x->restrictions = now;
 }
@@ -476,10 +528,10 @@ void moves_commit(struct moves *m)
 /* Are these the name and the labels of a service whose rules the agent has? */
 static bool has_rules(const struct agent_state *a, const struct local_service *s)
 {
-    const uint64_t digest = digest_of(s);
+    const uint64_t digest = labels_digest_of(s);
 
     for (size_t i = 0; i < a->self.service_count; i++) {
-        if (!a->self.services[i].lacks_rules && digest_of(&a->self.services[i]) == digest)
+        if (!a->self.services[i].lacks_rules && labels_digest_of(&a->self.services[i]) == digest)
             return true;
     }
     return false;
@@ -565,10 +617,14 @@ void moves_problems(const struct moves *m, struct problems *p)
                                      "document, or undo the change",
                          MISSED_ARGS(x));
         else
-            problems_add(p, PROBLEM_PORT_CLOSED,
-                         "service %.*s/%.*s serves nobody, because its new name or labels take it "
-                         "from under %.*s: apply that for them, undo the change, or do without it "
-                         "by weft agent release --port %u",
-                         STR_ARG(x->ns), STR_ARG(x->name), STR_ARG(x->document), x->port);
+            problems_add(
+                p, PROBLEM_PORT_CLOSED,
+                "service %.*s/%.*s serves nobody, because its new %s it from under %.*s%s, "
+                "%sundo the change, or do without it by weft agent release --port %u",
+                STR_ARG(x->ns), STR_ARG(x->name),
+                x->lacks_http ? "protocol takes" : "name or labels take", STR_ARG(x->document),
+                x->lacks_http ? ", which needs HTTP: set protocol = http"
+                              : ": apply such a document for them",
+                x->follows_delete ? "delete that document, " : "", x->port);
     }
 }

@@ -2,10 +2,11 @@
  *
  * The agent remembers each instance with what restricts it (port_policies.h), because it no longer
  * gets the policies of a name once that has gone. An instance serves nobody while
- *   - its new name, namespace or labels lack a restriction of the former ones; or
+ *   - its new name, namespace, labels or protocol lack a restriction of the former ones; or
  *   - it is new at its port, and a policy restricts only its former port, the port of its service
  *     or that of another instance on this host.
  * That ends when the policies cover it, when the edit is undone, or when root releases the port.
+ * With the same name, namespace and `app`, it also ends when the missed document is deleted.
  * A reload that would cause the second case is refused, since the policies are known by then.
  *
  * A new name counts as a rename if it takes the port or the file of a service that goes in the same
@@ -20,10 +21,13 @@
 #include "cmd/agent/state/state.h"
 
 struct problems;
+struct resources;
 
 struct moves *moves_new(struct agent_state *a);
 void moves_free(struct moves *m); /* NULL is fine */
 
+/* Keep the selectors (selectors.h) that belong to the catalog of the next moves_judge. */
+void moves_take_selectors(struct moves *m, const struct resources *r);
 /* Refuse services.d if a service would leave a port that a policy in force names. */
 int moves_check(const struct moves *m, const struct local_set *next, struct err *err) MUST_USE;
 /* Return the agent's `self`, in which the instances that must serve nobody lack their rules. The

@@ -4,6 +4,7 @@
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/wasm.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/snapshot.h"
@@ -16,7 +17,7 @@
 struct extension_use {
     const struct traffic_selector *match;
     size_t match_count;
-    bool may_refuse;
+    const struct wasm_module *module; /* NULL: it is a script */
 };
 
 static bool is_extension(const struct object *o)
@@ -26,15 +27,28 @@ static bool is_extension(const struct object *o)
 
 static struct extension_use use_of(const struct object *o)
 {
-    const bool sees_traffic = !extension_annotation_is_true(&o->meta, BACKGROUND_ANNOTATION);
     const struct traffic_extension *e = o->spec;
     const struct wasm_plugin *p = o->spec;
 
     if (o->meta.kind->id == KIND_WASM_PLUGIN)
-        return (struct extension_use){p->match, p->match_count,
-                                      sees_traffic && p->phase != PHASE_STATS};
-    return (struct extension_use){e->match, e->match_count,
-                                  sees_traffic && e->phase != PHASE_STATS};
+        return (struct extension_use){p->match, p->match_count, &p->module};
+    return (struct extension_use){e->match, e->match_count, e->wasm};
+}
+
+/* Does the document restrict the callers of some instance? */
+static bool restricts(const struct object *o)
+{
+    return is_extension(o) ? protection_extension_guards(o)
+                           : selectors_may_restrict(o) && protection_is_in(o);
+}
+
+static bool needs_http(const struct object *o)
+{
+    const struct wasm_module *module = is_extension(o) ? use_of(o).module : NULL;
+
+    if (is_extension(o))
+        return !module || module->type != PLUGIN_NETWORK;
+    return o->meta.kind->id == KIND_REQUEST_AUTHENTICATION || o->meta.kind->id == KIND_RATE_LIMIT;
 }
 
 /* Does the extension run for calls that arrive at this port? */
@@ -51,7 +65,7 @@ static bool runs_at(const struct object *o, uint16_t port)
             has_port |= m->ports[k].number == port;
         does |= has_port && m->mode != PLUGIN_CLIENT;
     }
-    return does && use.may_refuse;
+    return does;
 }
 
 static unsigned count_port(const struct str *ports, size_t count, uint16_t port)
@@ -102,7 +116,7 @@ static bool misses_port(const struct object *o, const struct local_service *s, u
     const uint16_t named = container_port_named(&s->labels, s->port);
 
     if (is_extension(o))
-        return runs_at(o, other) && !runs_at(o, named);
+        return runs_at(o, other) && !runs_at(o, named) && restricts(o);
     return o->meta.kind->id == KIND_AUTHORIZATION_POLICY && selectors_is_access_policy(o) &&
            count_refusals(o->spec, other) >
                MAX(count_refusals(o->spec, s->port), count_refusals(o->spec, named));
@@ -128,9 +142,9 @@ const struct object *port_policies_find_missed(const struct catalog *c,
     return NULL;
 }
 
-/* ---- another name, namespace or labels ---- */
+/* ---- another name, namespace, labels or protocol ---- */
 
-/* Returns RESTRICTION_KINDS for a document that refuses nobody, and for a PeerAuthentication. */
+/* Returns RESTRICTION_KINDS for what cannot refuse at this port, and for a PeerAuthentication. */
 static enum restriction_kind kind_of(const struct object *o, uint16_t port)
 {
     const struct authorization_policy *p = o->spec;
@@ -139,6 +153,8 @@ static enum restriction_kind kind_of(const struct object *o, uint16_t port)
         return runs_at(o, port) ? RESTRICTION_EXTENSION : RESTRICTION_KINDS;
     if (o->meta.kind->id == KIND_REQUEST_AUTHENTICATION)
         return RESTRICTION_TOKENS;
+    if (o->meta.kind->id == KIND_RATE_LIMIT)
+        return RESTRICTION_LIMIT;
     if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY || !selectors_is_access_policy(o))
         return RESTRICTION_KINDS;
     if (p->action == AUTHZ_ALLOW)
@@ -161,13 +177,16 @@ static unsigned count_all(const struct restriction *r)
     return r->own + r->of_namespace + r->of_mesh;
 }
 
+static struct str add_name(struct str names, struct str name, struct arena *a)
+{
+    return arena_printf(a, "%.*s%s%.*s", STR_ARG(names), names.n ? " " : "", STR_ARG(name));
+}
+
 static void add_document(const struct catalog *c, const struct object *o, struct restriction *to,
                          struct arena *a)
 {
     if (count_all(to) < NAMED_DOCUMENTS)
-        to->names =
-            arena_printf(a, "%.*s%s%s/%.*s/%.*s", STR_ARG(to->names), to->names.n ? " " : "",
-                         o->meta.kind->name, STR_ARG(o->meta.ns), STR_ARG(o->meta.name));
+        to->names = add_name(to->names, selectors_document_name(o, a), a);
     if (has_selector(o))
         to->own++;
     else if (str_eq(o->meta.ns, c->root_namespace))
@@ -193,7 +212,7 @@ static void add_mode(const struct catalog *c, const struct local_service *s,
 
 struct restrictions port_policies_list(const struct catalog *c,
                                        const struct local_service *const *names, size_t count,
-                                       struct arena *a)
+                                       bool is_tcp, struct arena *a)
 {
     const uint16_t port = container_port_named(&names[0]->labels, names[0]->port);
     struct restrictions all = {0};
@@ -207,10 +226,49 @@ struct restrictions port_policies_list(const struct catalog *c,
 
         for (size_t k = 0; kind != RESTRICTION_KINDS && k < count && !applies; k++)
             applies = catalog_is_for(c, o->meta.ns, catalog_policy_target(o), names[k]);
-        if (applies)
+        if (applies && !(is_tcp && needs_http(o)) && restricts(o))
             add_document(c, o, &all.of[kind], a);
     }
     return all;
+}
+
+/* `held` has this host's documents by their names, and `listed` names those of other labels. */
+static void drop_deleted(struct restriction *r, const struct map *held, struct str listed,
+                         struct arena *a)
+{
+    struct restriction kept = {.of_namespace = r->of_namespace, .of_mesh = r->of_mesh};
+    struct str rest = r->names, name;
+    unsigned count = 0;
+
+    for (; str_next(&rest, ' ', &name); count++) {
+        const struct object *o = map_get(held, name);
+
+        if (o ? !restricts(o) : !str_has_word(listed, name))
+            continue;
+        kept.names = add_name(kept.names, name, a);
+        kept.own += !o || has_selector(o);
+    }
+    kept.own = MIN(kept.own, r->own);
+    if (count < NAMED_DOCUMENTS) /* or else some may have no name */
+        *r = kept;
+}
+
+bool port_policies_drop_deleted(struct restrictions *r, const struct catalog *c,
+                                const struct resource *selectors, struct arena *a)
+{
+    struct map held = {0};
+    struct str listed;
+
+    if (!selectors_read_documents(selectors, a, &listed))
+        return false;
+    for (size_t i = 0; i < c->object_count; i++) {
+        if (selectors_may_restrict(c->objects[i]))
+            map_put(&held, selectors_document_name(c->objects[i], a), c->objects[i]);
+    }
+    for (enum restriction_kind kind = 0; kind < RESTRICTION_KINDS; kind++)
+        drop_deleted(&r->of[kind], &held, listed, a);
+    map_done(&held);
+    return true;
 }
 
 /* Count the documents that depend on what the edit has changed. */

@@ -9,6 +9,8 @@
 
 #include "mesh/catalog/catalog.h"
 
+struct resource;
+
 enum restriction_kind {
     RESTRICTION_STRICT,
     RESTRICTION_ALLOW,
@@ -17,6 +19,7 @@ enum restriction_kind {
     RESTRICTION_DENY,
     RESTRICTION_CUSTOM,
     RESTRICTION_EXTENSION,
+    RESTRICTION_LIMIT,
     RESTRICTION_KINDS
 };
 
@@ -33,10 +36,16 @@ struct restrictions {
     bool has_own_mode, has_namespace_mode; /* where a mode other than STRICT comes from */
 };
 
-/* `names` are the services that share one port. The texts of the result are in the arena. */
+/* `names` are the services that share one port. With `is_tcp`, what works only for HTTP is left
+ * out. The texts of the result are in the arena. */
 struct restrictions port_policies_list(const struct catalog *c,
                                        const struct local_service *const *names, size_t count,
-                                       struct arena *a);
+                                       bool is_tcp, struct arena *a);
+/* Remove the documents that have been deleted, or protect nothing any more. The instance must have
+ * kept its name, namespace and `app`, since `selectors` (selectors.h) tells of no others.
+ * False: that is not known, and nothing is changed. */
+bool port_policies_drop_deleted(struct restrictions *r, const struct catalog *c,
+                                const struct resource *selectors, struct arena *a);
 /* Return the name of a document of `before` for which nothing stands in `after`, or an empty text.
  * A document that any name would have is not missed, because it can only have been deleted. */
 struct str port_policies_find_lost(const struct restrictions *before,

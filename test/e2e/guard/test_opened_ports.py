@@ -215,12 +215,48 @@ def test_an_edit_does_not_take_a_service_from_under_its_policy(edit, how):
         wait_until("it is closed", lambda: "AuthorizationPolicy/default/web" in str(host.status()["problems"]))
         assert statuses() == [403, 403] and "port-closed" in host.status()["problemCodes"]
         if how == "restart":
-            assert host.weft("agent", "release", "--port", port, "--socket", host.agent_socket).returncode == 0
+            done = host.weft("agent", "release", "--port", port, "--socket", host.agent_socket)
+            assert done.returncode == 0 and "serves again, under the policies" in done.stdout
             assert statuses() == [200, 200]
         else:
             deny("web" if edit == "port" else "shop", "7000", "7001")
             assert statuses() == [200, 403]
         assert "port-closed" not in host.status()["problemCodes"]
+
+
+def login(labels, strategy="FAIL_CLOSE"):
+    code = f'weft_fail_strategy = "{strategy}"\n'
+    code += 'function envoy_on_request(h) h:respond({[":status"] = "401"}, "") end'
+    spec = {"selector": {"matchLabels": labels}, "lua": {"inlineCode": code}}
+    return document("extensions.istio.io/v1alpha1", "TrafficExtension", "login", spec)
+
+
+@pytest.mark.parametrize("edit", [{"version": "v2"}, {"protocol": "tcp"}], ids=["label", "protocol"])
+def test_an_edit_from_under_a_script_closes_the_port_until_the_script_is_deleted(edit):
+    keys = {"protocol": "http", "version": "v1"}
+    with Mesh() as m:
+        m.server()
+        host = m.host("mover").app("web", 7000, APP).service("web", 7000, **keys).join()
+        m.apply(login({"app": "web", "version": "v1"}))
+        url = f"http://{host.ip4}:7000/"
+        assert m.control.http(url).status == 401
+        done = host.service("web", 7000, **{**keys, **edit}).weft("agent", "reload")
+        assert done.returncode == 1 and "from under TrafficExtension/default/login" in done.stderr
+        assert "delete that document" in done.stderr and m.control.http(url, timeout=2).status != 200
+        m.delete("trafficextension", "login")
+        wait_until("the port serves", lambda: m.control.http(url, timeout=2).status == 200)
+        assert "port-closed" not in host.status()["problemCodes"]
+
+
+@pytest.mark.parametrize("strategy, status", [("FAIL_CLOSE", 0), ("FAIL_OPEN", 200)])
+def test_a_script_that_refuses_guards_its_port_while_the_agent_is_stopped(strategy, status):
+    with Mesh() as m:
+        m.server()
+        host = m.host("mover").app("web", 7000, APP).service("web", 7000, protocol="http").join()
+        m.apply(login({"app": "web"}, strategy))
+        url = f"http://{host.ip4}:7000/"
+        assert m.control.http(url).status == 401 and host.settle().agent.stop() == 0
+        assert (m.control.http(url, timeout=2).status or 0) == status
 
 
 def test_a_reload_names_a_former_port_that_it_opens():

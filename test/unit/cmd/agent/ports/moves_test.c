@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/disk/state_file.h"
+#include "mesh/catalog/selectors.h"
 #include "test/unit/fixtures/compile_world.h"
 
 #define DOCUMENT(api, kind, ns, name, spec)                                                        \
@@ -12,16 +13,21 @@
 #define POLICY(name, spec)                                                                         \
     DOCUMENT("security.istio.io/v1", "AuthorizationPolicy", "shop", name, spec)
 #define PEER(ns, name, spec) DOCUMENT("security.istio.io/v1", "PeerAuthentication", ns, name, spec)
-#define SCRIPT(spec)                                                                               \
-    DOCUMENT("extensions.istio.io/v1alpha1", "TrafficExtension", "shop", "p",                      \
-             "lua: {inlineCode: 'function envoy_on_request(h) end'}, " spec)
+#define EXTENSION(spec)                                                                            \
+    DOCUMENT("extensions.istio.io/v1alpha1", "TrafficExtension", "shop", "p", spec)
+#define LUA(code)    "lua: {inlineCode: '" code "'}, "
+#define REFUSAL      "function envoy_on_request(h) h:respond({}) end"
+#define SCRIPT(spec) EXTENSION(LUA(REFUSAL) spec)
+#define MODULE(spec) EXTENSION(WEB "wasm: {url: 'file:///a.wasm', " spec "}")
+#define LIMIT(spec)                                                                                \
+    DOCUMENT("weft/v1", "RateLimit", "shop", "p", spec "limits: [{name: a, requests: 1}]")
 #define OF(label)     "selector: {matchLabels: {" label "}}, "
 #define WEB           OF("app: web")
 #define STRICT        "mtls: {mode: STRICT}"
 #define DENY          "action: DENY, rules: [{}]"
 #define TO(operation) "{to: [{operation: {" operation "}}]}"
 
-enum edit { NONE, NAME, NAMESPACE, LABEL, PORT, NAME_AND_PORT, SECOND_INSTANCE, EDITS };
+enum edit { NONE, NAME, NAMESPACE, LABEL, PORT, NAME_AND_PORT, SECOND_INSTANCE, PROTOCOL, EDITS };
 
 struct host {
     struct world w;
@@ -63,6 +69,7 @@ static void declare(struct host *h, enum edit edit)
                                             .name = name,
                                             .port = edit == PORT || edit == NAME_AND_PORT ? 81 : 80,
                                             .service_port = 8080,
+                                            .protocol = edit == PROTOCOL ? STR("TCP") : STR("HTTP"),
                                             .labels = {h->labels, 2}};
     h->services[1] = h->services[0];
     h->services[1].instance = STR("green");
@@ -145,11 +152,22 @@ static const struct {
      BY_NAME | BY_PORT},
     {POLICY("p", WEB "action: DENY, rules: [{when: [{key: destination.port, values: ['80']}]}]"),
      BY_NAME | BY_PORT},
-    {DOCUMENT("security.istio.io/v1", "RequestAuthentication", "shop", "p", WEB), BY_NAME},
-    {SCRIPT(WEB), BY_NAME},
-    {SCRIPT(WEB "match: [{mode: SERVER, ports: [{number: 80}]}]"), BY_NAME | BY_PORT},
+    {DOCUMENT("security.istio.io/v1", "RequestAuthentication", "shop", "p", WEB),
+     BY_NAME | BIT(PROTOCOL)},
+    {LIMIT(WEB), BY_NAME | BIT(PROTOCOL)},
+    {LIMIT(OF("tier: a")), BIT(NAMESPACE) | BIT(LABEL) | BIT(PROTOCOL)},
+    {LIMIT(""), BIT(NAMESPACE)},
+    {SCRIPT(WEB), BY_NAME | BIT(PROTOCOL)},
+    {SCRIPT(WEB "match: [{mode: SERVER, ports: [{number: 80}]}]"),
+     BY_NAME | BY_PORT | BIT(PROTOCOL)},
     {SCRIPT(WEB "match: [{mode: CLIENT, ports: [{number: 80}]}]"), 0},
-    {SCRIPT(WEB "phase: STATS"), 0},
+    {EXTENSION(WEB LUA("function envoy_on_request(h) end")), 0},
+    {EXTENSION(WEB LUA("weft_fail_strategy = \"FAIL_OPEN\" " REFUSAL)), 0},
+    {EXTENSION(WEB LUA(REFUSAL " -- weft_fail_strategy = \"FAIL_OPEN\"")), BY_NAME | BIT(PROTOCOL)},
+    {MODULE(""), BY_NAME | BIT(PROTOCOL)},
+    {MODULE("type: NETWORK"), BY_NAME},
+    {MODULE("failStrategy: FAIL_OPEN"), 0},
+    {EXTENSION(WEB "phase: STATS, wasm: {url: 'file:///a.wasm'}"), 0},
 };
 
 static void check_edit(size_t row, enum edit edit, bool is_found_at_start)
@@ -202,6 +220,45 @@ TEST(a_closed_service_opens_with_a_policy_or_a_release)
         CHECK(!compile_host(&h));
         restart(&h);
         CHECK(!compile_host(&h));
+        host_done(&h);
+    }
+}
+
+static void set_selectors(struct host *h, const char *json)
+{
+    struct resources r;
+
+    resources_init(&r);
+    if (json)
+        resources_put(&r, STR(SELECTORS_KEY), str_from(json));
+    moves_take_selectors(h->state.moves, &r);
+    resources_done(&r);
+}
+
+TEST(new_labels_miss_only_a_document_that_still_exists)
+{
+    static const struct {
+        const char *selectors;
+        bool is_closed;
+    } servers[] = {
+        {"{\"items\":[],\"documents\":[\"RateLimit/shop/p\"]}", true},
+        {"{\"items\":[],\"documents\":[\"RateLimit/shop/other\"]}", false},
+        {"{\"items\":[]}", true}, /* the server does not tell */
+        {NULL, false},
+    };
+
+    for (size_t i = 0; i < COUNT(servers); i++) {
+        struct host h;
+
+        host_init(&h, LIMIT(OF("tier: a")));
+        CHECK(!compile_host(&h));
+        declare(&h, LABEL);
+        set_documents(&h, "");
+        set_selectors(&h, servers[0].selectors);
+        CHECK(compile_host(&h));
+        restart(&h);
+        set_selectors(&h, servers[i].selectors);
+        CHECK(compile_host(&h) == servers[i].is_closed);
         host_done(&h);
     }
 }
