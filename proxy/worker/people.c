@@ -20,10 +20,24 @@ static bool is_shared(const char *unit)
     return str_has_word(STR(SHARED_UNITS), (struct str){unit, strcspn(unit, "@.")});
 }
 
+static bool has_person_id(struct people *p, uint32_t user)
+{
+    return user != p->own_id &&
+           account_is_person(user, atomic_load_explicit(&p->first_id, memory_order_relaxed));
+}
+
 /* ---- the programs ---- */
+
+static void find_unit(uint64_t group, char out[OWNER_UNIT_BYTES])
+{
+    owner_find_service(group, out);
+    if (is_shared(out))
+        out[0] = 0;
+}
 
 static void find_listener(struct people *p, struct program *x)
 {
+    char unit[OWNER_UNIT_BYTES];
     struct sockdiag_socket s;
     struct err ignored; /* the agent reports a kernel that does not tell */
     struct stat file;
@@ -33,16 +47,20 @@ static void find_listener(struct people *p, struct program *x)
     x->inode = 0;
     if (!x->at.family || sockdiag_find_listener(&p->sockets, &x->at, &s, &ignored) <= 0)
         return;
+    if (s.cgroup_id != x->group)
+        find_unit(s.cgroup_id, unit);
+    else
+        str_fit(unit, sizeof(unit), str_from(x->unit));
+    /* Any person can take a free port, but only root can start a unit. */
+    if (x->has_listened && s.uid != x->user && !*unit && has_person_id(p, s.uid))
+        return;
+    x->has_listened = true;
     x->inode = s.inode;
     x->user = s.uid;
     if (s.uid != 0)
         x->worker = 0;
-    if (s.cgroup_id == x->group)
-        return;
     x->group = s.cgroup_id;
-    owner_find_service(x->group, x->unit);
-    if (is_shared(x->unit))
-        x->unit[0] = 0;
+    str_fit(x->unit, sizeof(x->unit), str_from(unit));
 }
 
 struct search {
@@ -158,12 +176,6 @@ static bool is_worker(struct people *p, uint32_t user, int64_t now_ms)
     p->missed_user = user;
     p->missed_ms = now_ms;
     return false;
-}
-
-static bool has_person_id(struct people *p, uint32_t user)
-{
-    return user != p->own_id &&
-           account_is_person(user, atomic_load_explicit(&p->first_id, memory_order_relaxed));
 }
 
 bool people_may_have(struct people *p, uint32_t user)

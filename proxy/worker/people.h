@@ -3,7 +3,8 @@
  * A caller is a person unless it has a system account or the agent's, or the account or the systemd
  * unit of the service's program. The program is whoever listens where the agent dials the
  * application. If that is root, the account that accepts its connections counts too. All this is
- * remembered while nothing listens. A unit with the service's name counts from the start.
+ * remembered while nothing listens, and another person's account replaces it only from a unit. A
+ * unit with the service's name counts from the start.
  *
  * Flow:      cmd/agent sets the programs, has them looked at now and then, and saves the findings.
  *            proxy/http/client.c asks once for each connection. People have rules of their own,
@@ -31,6 +32,7 @@ struct program {
     char socket[108]; /* the path of a Unix socket, or empty */
     uint32_t user;    /* of the listening socket */
     uint32_t worker;  /* that accepts the connections of root's socket */
+    bool has_listened;
     char unit[OWNER_UNIT_BYTES];
     uint64_t group;           /* for which `unit` was found */
     uint32_t inode, accepted; /* the listening socket, and that for which `worker` was found */

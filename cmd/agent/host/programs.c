@@ -60,7 +60,8 @@ static void load(struct programs *p)
          n = n->next) {
         struct program x = {.port = (uint16_t)read_number(n, "port", UINT16_MAX),
                             .user = read_number(n, "user", USER_MAX),
-                            .worker = read_number(n, "worker", USER_MAX)};
+                            .worker = read_number(n, "worker", USER_MAX),
+                            .has_listened = node_is_true(n, "listened")};
 
         str_fit(x.unit, sizeof(x.unit), node_text(n, "unit"));
         NEXT_SLOT(p->items, p->count, COUNT(p->items)) = x;
@@ -84,6 +85,7 @@ static bool save(struct programs *p)
         json_uint(&w, "port", p->items[i].port);
         json_uint(&w, "user", p->items[i].user);
         json_uint(&w, "worker", p->items[i].worker);
+        json_flag(&w, "listened", p->items[i].has_listened);
         json_cstr(&w, "unit", p->items[i].unit);
         json_end(&w);
     }

@@ -309,6 +309,8 @@ def test_a_person_calls_as_the_host_and_the_program_as_its_service(m, lone):
     lone.agent.stop()
     lone.start_agent().settle()
     assert [calls_as(lone, user) for user in (PROGRAM, PERSON)] == ["lone", "host"]  # before it listens again
+    with program(lone, PERSON, PERSON):
+        assert [calls_as(lone, user) for user in (PERSON, PROGRAM)] == ["host", "lone"]
 
 
 def test_the_workers_of_a_program_of_root_call_as_its_service(lone):
