@@ -10,9 +10,9 @@
 #include "cmd/cli/call.h"
 #include "cmd/operation/site/plan.h"
 
-/* Add the PeerAuthentications to the documents of the plan, and the names of the hosts that must get
- * them to the list `hosts`, in the arena of the call. Without `is_forced`, refuse to change one that
- * has an owner, and to restrict a backend outside the mesh. */
+/* Add the PeerAuthentications to the documents of the plan, and the names of the hosts that must
+ * get them to the list `hosts`, in the arena of the call. Without `is_forced`, refuse to change one
+ * that has an owner, and to restrict a backend outside the mesh. */
 int publish_secure(struct call *c, struct site_plan *plan, bool is_forced, struct node *hosts);
 /* Refuse the change if a caller would be locked out. The call has the response to its dry run. */
 int publish_check_callers(const struct call *c);

@@ -109,7 +109,7 @@ static struct labels app_selector(struct world *w, struct str app)
     return (struct labels){l, 1};
 }
 
-/* Examine the workloads that register the name, if that is of the form NAME.NAMESPACE.svc.DOMAIN. */
+/* Examine the workloads that register the name, if it has the form NAME.NAMESPACE.svc.DOMAIN. */
 static void examine_registered(struct search *x)
 {
     struct workload_query q = {.roles = ROLE_OF_SERVICE};

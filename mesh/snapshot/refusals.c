@@ -2,7 +2,7 @@
 
 #include "mesh/snapshot/extension.h"
 
-/* Outbound, only the calls to a service count. Others are captured for another reason, if at all. */
+/* Outbound, only calls to a service count. Others are captured for another reason, if at all. */
 bool listener_reads_requests(const struct listener *l)
 {
     bool does = l->token_count + l->limit_count > 0;

@@ -220,7 +220,7 @@ static bool has_gateway(struct object *const *list, size_t count)
     return has;
 }
 
-/* Every host gets the identities of the gateways. A Gateway can be the first or last to select one. */
+/* Hosts get the identities of the gateways. A Gateway can be the first or last to select one. */
 static bool changes_gateways(const struct live_catalog *c, const struct catalog_input *in,
                              const struct object_change *change, struct arena *a)
 {

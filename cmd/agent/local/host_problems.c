@@ -246,7 +246,7 @@ static void check_server(const struct agent_parts *a, struct problems *p)
     if (a->state->uplink && a->state->uplink->is_diverged)
         problems_add(p, PROBLEM_SERVER_DIVERGED,
                      "the server is or may be behind its hosts, so this one %s: apply the missing "
-                     "documents, or give them up with weft agree",
+                     "documents, or give them up with weft agree on the server",
                      a->state->snapshot ? "keeps its rules" : "gets no rules");
 }
 

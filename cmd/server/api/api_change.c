@@ -1,5 +1,5 @@
-/* Requests that change documents: apply, put, delete, rollback, revert. Each becomes one job of the queue
- * of changes; what is wrong with it is told whole, and then nothing is changed.
+/* Requests that change documents: apply, put, delete, rollback, revert. Each becomes one job of the
+ * queue of changes; what is wrong with it is told whole, and then nothing is changed.
  *
  * A request goes through these states, and is abandoned if its client leaves before the commit:
  *

@@ -1,8 +1,9 @@
 /* What an editor may do with the documents of the Kubernetes Gateway API.
  *
  * A Gateway's allowedRoutes say who may attach, and a ReferenceGrant who may be called. What they
- * leave open is checked here: that a route takes no request from another team, that it leads nowhere
- * with the identity of others, and that a team cannot give its namespace an admitting label. */
+ * leave open is checked here: that a route takes no request from another team, that it leads
+ * nowhere with the identity of others, and that a team cannot give its namespace an admitting
+ * label. */
 #include "cmd/server/auth/confine_parts.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/catalog/host_grants.h"

@@ -18,6 +18,7 @@
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/storage/storage.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
@@ -140,7 +141,7 @@ static int save_local(struct backup *b, struct err *err)
         return -1;
     b->has_root_key = has_root_key(b, image);
     b->revision = backup_revision(image, &b->arena);
-    f->list[f->count++] = (struct store_file){STR(MADE), made_text(b->revision, &b->arena)};
+    NEXT_IN(f->list, f->count) = (struct store_file){STR(MADE), made_text(b->revision, &b->arena)};
     output_progress("backup, step 2 of 2: writing %s", b->path);
     rc = store_image_backup(image, f->list, f->count, b->path, err);
     store_image_close(image);

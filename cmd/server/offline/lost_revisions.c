@@ -1,6 +1,7 @@
 #include "cmd/server/offline/lost_revisions.h"
 
 #include "mesh/analysis/access_change.h"
+#include "mesh/base/bounded.h"
 #include "store/records/absence.h"
 #include "store/records/envoy_rows.h"
 #include "store/records/hold_rows.h"
@@ -23,11 +24,10 @@ static bool may_open(const struct revision_object *restored, const struct revisi
            access_change_can_open(NULL, (restored ? restored : later)->kind, from, to);
 }
 
-static void add_opening(struct document_names *to, const struct revision_object *o,
-                        const char *what, struct arena *a)
+static struct str describe(const struct revision_object *o, const char *what, struct arena *a)
 {
-    to->items[to->count++] = arena_printf(a, "%.*s %.*s/%.*s %s", STR_ARG(o->kind), STR_ARG(o->ns),
-                                          STR_ARG(o->name), what);
+    return arena_printf(a, "%.*s %.*s/%.*s %s", STR_ARG(o->kind), STR_ARG(o->ns), STR_ARG(o->name),
+                        what);
 }
 
 static void find_openings(const struct revisions *restored, const struct revisions *before,
@@ -43,13 +43,14 @@ static void find_openings(const struct revisions *restored, const struct revisio
                                      *old = revision_get(restored, o->kind, o->ns, o->name);
 
         if (may_open(old, o))
-            add_opening(out, o, old ? "changes back" : "is deleted", a);
+            NEXT_SLOT(out->items, out->count, old_count + new_count) =
+                describe(o, old ? "changes back" : "is deleted", a);
     }
     for (size_t i = 0; i < old_count; i++) {
         const struct revision_object *o = olds[i];
 
         if (!revision_get(before, o->kind, o->ns, o->name) && may_open(o, NULL))
-            add_opening(out, o, "comes back", a);
+            NEXT_SLOT(out->items, out->count, old_count + new_count) = describe(o, "comes back", a);
     }
 }
 
@@ -97,9 +98,9 @@ static int give_up(struct revisions *restored, struct revisions *before, struct 
         times[n] = entries[n].at_ms;
     *count = n;
     if (g->at_ms)
-        times[n++] = g->at_ms;
+        NEXT_SLOT(times, n, TIMES_MAX + 1) = g->at_ms;
     for (size_t i = 0; i < g->time_count && n < TIMES_MAX; i++)
-        times[n++] = g->times[i];
+        NEXT_SLOT(times, n, TIMES_MAX + 1) = g->times[i];
     g->times = times;
     g->time_count = n;
     return 0;
@@ -167,10 +168,11 @@ static int await_hosts(struct store *s, const struct map *withdrawn, struct aren
         *awaits |= h.state == REGISTRY_ACTIVE;
         if (h.state == REGISTRY_ACTIVE && rows[count].reason == HOLD_NONE &&
             !map_get(withdrawn, h.id) && !envoy_row_exists(s, h.id))
-            rows[count++].reason = HOLD_AWAITED;
+            NEXT_SLOT(rows, count, host_count + 1).reason = HOLD_AWAITED;
     }
     if (*awaits)
-        rows[count++] = (struct hold_row){.host = STR(HOLD_ANY_HOST), .reason = HOLD_AWAITED};
+        NEXT_SLOT(rows, count, host_count + 1) =
+            (struct hold_row){.host = STR(HOLD_ANY_HOST), .reason = HOLD_AWAITED};
     return hold_rows_write(s, rows, count, err);
 }
 

@@ -1,6 +1,7 @@
 /* The state of the hold, which follows the rows, and the writer's changes of those. */
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/backoff.h"
+#include "mesh/base/bounded.h"
 #include "mesh/os/log.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
@@ -127,7 +128,7 @@ static int settle_rows(struct hold *h, struct err *err)
     }
     for (size_t i = 0; i < h->row_count; i++) {
         if (!hold_counts(h, &h->rows[i]))
-            over[count++] = (struct hold_row){.host = h->rows[i].host};
+            NEXT_SLOT(over, count, h->row_count) = (struct hold_row){.host = h->rows[i].host};
     }
     return hold_rows_write(h->server->store, over, count, err);
 }

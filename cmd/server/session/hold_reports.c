@@ -1,6 +1,7 @@
 /* What sessions tell the writer about the hold: the verdict on a host's stamp, and then what the
  * server's rules would change there. Only the verdict decides anything. */
 #include "cmd/server/session/session_parts.h"
+#include "mesh/base/bounded.h"
 #include "mesh/format/json.h"
 #include "mesh/os/log.h"
 #include "store/records/registry.h"
@@ -35,9 +36,9 @@ static int store_report(struct store *store, struct str body, struct arena *a, s
         hold_row_read(store, STR(HOLD_ANY_HOST), a, &any, err))
         return -1;
     if (replaces(&report, &old))
-        rows[count++] = report;
+        NEXT_IN(rows, count) = report;
     if (any.reason != HOLD_NONE && report.revision >= 0)
-        rows[count++] = (struct hold_row){.host = any.host};
+        NEXT_IN(rows, count) = (struct hold_row){.host = any.host};
     return hold_rows_write(store, rows, count, err);
 }
 

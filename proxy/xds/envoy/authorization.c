@@ -224,7 +224,8 @@ static struct str spellings_key(struct arena *a, const struct attribute_ref *att
     return is_header ? arena_printf(a, ENVOY_FIELD "%.*s", STR_ARG(name)) : STR_NONE;
 }
 
-/* Without a number of hops, Envoy does not know the clients of trusted proxies; its remote_ip is the proxy. */
+/* Without a number of hops, Envoy does not know the clients of trusted proxies; its remote_ip is
+ * the proxy. */
 static void fill_proxies(struct msg m, const struct listener *l)
 {
     for (size_t i = 0; i < l->trusted_proxy_count; i++)

@@ -151,7 +151,7 @@ struct str envoy_tcp_route_name(struct arena *a, const struct listener *l,
                                 const struct tcp_route *r);
 /* `is_mutual`: callers of this chain have the mesh's mutual TLS. */
 void envoy_http(struct translator *t, struct msg chain, const struct listener *l, bool is_mutual);
-/* Copy the HTTP chains of a gateway for its trusted proxies, whose x-forwarded-for these believe. */
+/* Copy a gateway's HTTP chains for its trusted proxies, whose x-forwarded-for these believe. */
 void envoy_add_proxy_chains(struct msg listener, const struct listener *l);
 struct str envoy_table_name(struct arena *a, const struct listener *l);
 void envoy_routes(struct translator *t, struct msg manager, const struct listener *l);

@@ -1,4 +1,4 @@
-"""After a restore or a snapshot, hosts keep their newer rules until the documents are back or an administrator agrees."""
+"""After a restore or a snapshot, hosts keep their rules until the documents are back or an administrator agrees."""
 
 import json
 import shutil
