@@ -462,7 +462,7 @@ static bool names_namespaces(const struct gateway *g)
 }
 
 /* What is not examined counts as served. */
-static bool serves(struct world *w, const struct object *gateway, struct str ns, struct str host)
+bool gateways_serves(struct world *w, const struct object *gateway, struct str ns, struct str host)
 {
     const struct gateway *g = gateway->spec;
     const struct host_grants none = {0};
@@ -525,7 +525,7 @@ void gateways_check_binding(struct world *w, const struct check *c,
     bool is_served = false;
 
     for (size_t i = 0; i < vs->hosts_count && !is_served; i++)
-        is_served = serves(w, gateway, c->m->ns, world_fqdn(w, vs->hosts[i], c->m->ns));
+        is_served = gateways_serves(w, gateway, c->m->ns, world_fqdn(w, vs->hosts[i], c->m->ns));
     if (!is_served)
         WARN_AS(c, FIND_HOST_NOT_SERVED, at,
                 "no server of %.*s admits these hosts from the namespace %.*s: the rules have no "
@@ -540,7 +540,7 @@ void gateways_check_binding(struct world *w, const struct check *c,
 
 /* ---- gateways as destinations ---- */
 
-static bool opens(struct world *w, const struct known_workload *x, uint32_t port)
+bool gateways_opens(struct world *w, const struct known_workload *x, uint32_t port)
 {
     for (enum server_family f = 0; f < SERVER_FAMILIES; f++) {
         struct multimap_list list = index_servers(w->index, port, f, STR(""), &w->scratch);
@@ -577,7 +577,7 @@ bool gateways_check_destination(struct world *w, const struct check *c, const st
     const struct known_workload *x = selected_gateway(w, s);
     struct str rest = s->fqdn;
 
-    if (x && port && !opens(w, x, port)) {
+    if (x && port && !gateways_opens(w, x, port)) {
         WARN_AS(c, FIND_GATEWAY_UNREACHABLE, check_member(d->node, "port"),
                 "no Gateway opens port %u of the gateway %.*s/%.*s: requests for it fail", port,
                 STR_ARG(x->ns), STR_ARG(x->name));

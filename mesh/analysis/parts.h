@@ -248,6 +248,12 @@ void gateways_check(struct world *w, const struct check *c, const struct object 
 void gateways_check_credentials(struct world *w, const struct check *c, const struct object *o);
 /* Warn of the other Gateways that have the ports and hosts of this one. */
 void gateways_check_rivals(struct world *w, const struct check *c, const struct object *o);
+bool gateways_serves(struct world *w, const struct object *gateway, struct str ns, struct str host);
+bool gateways_opens(struct world *w, const struct known_workload *x, uint32_t port);
+void gateway_protections_check_routes(struct world *w, const struct check *c,
+                                      const struct object *o);
+void gateway_protections_check_password(struct world *w, const struct check *c,
+                                        const struct object *o);
 bool gateways_has_certificate(struct world *w, struct str ns, struct str name);
 bool gateways_has_authorities(struct world *w, struct str ns, struct str name);
 /* Check what a VirtualService expects of the Gateway that it names at `at`. */

@@ -1,13 +1,12 @@
 /* What policies name besides their workloads: callers, ports, tokens and providers. */
-#include "mesh/analysis/parts.h"
+#include "mesh/analysis/ports.h"
 
-#include "mesh/catalog/catalog.h"
 #include "mesh/expr/attribute.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/credential.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
-#include "mesh/kinds/sidecar.h"
 #include "mesh/kinds/telemetry.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/app_protocol.h"
@@ -108,24 +107,55 @@ bool policies_knows_domain(struct world *w, struct str domain)
     return is_known;
 }
 
+/* What is not examined counts as one. */
+static bool has_mutual_server(struct world *w)
+{
+    struct multimap_list list = world_of_kind(w, KIND_GATEWAY);
+
+    for (const struct object *o; (o = pop_last(&list));) {
+        const struct gateway *g = o->spec;
+
+        if (!world_may_search(w, g->servers_count))
+            return true;
+        for (size_t i = 0; i < g->servers_count; i++) {
+            const struct server_tls *t = g->servers[i].tls;
+
+            if (t && (t->mode == SERVER_TLS_MUTUAL || t->mode == SERVER_TLS_OPTIONAL_MUTUAL))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* A gateway, or the ingress of a Sidecar, may accept certificates of any trust domain. */
+static bool has_only_known_callers(struct world *w, const struct object *policy)
+{
+    const struct port_survey s = ports_survey(w, policy, 0);
+
+    return s.has_service && !ports_has_sidecar_ingress(w, policy->meta.ns) &&
+           !(s.has_gateway && has_mutual_server(w));
+}
+
+/* `refusing` is the policy if the value refuses calls, and else NULL. */
 static void check_domain(struct world *w, const struct check *c, const struct node *at,
-                         struct str domain)
+                         struct str domain, const struct object *refusing)
 {
     if (!policies_knows_domain(w, domain))
-        WARN_AS(c, FIND_UNKNOWN_CALLER, at,
-                "the trust domain \"%.*s\" is not the mesh's, an alias or that of an entry of "
-                "caCertificates, so no caller matches",
-                STR_ARG(domain));
+        UNSAFE_IF(refusing && has_only_known_callers(w, refusing), c, FIND_UNKNOWN_CALLER, at,
+                  "the trust domain \"%.*s\" is not the mesh's, an alias or that of an entry of "
+                  "caCertificates, so no caller matches",
+                  STR_ARG(domain))
+            ->hint = STR("correct it, or add it to the MeshConfig first or together with this");
 }
 
 static void check_principal(struct world *w, const struct check *c, const struct node *at,
-                            struct str principal)
+                            struct str principal, const struct object *refusing)
 {
     struct str rest = principal, domain, word, ns;
 
     if (!str_cut(&rest, '/', &domain))
         return;
-    check_domain(w, c, at, domain);
+    check_domain(w, c, at, domain, refusing);
     if (str_has(principal, '*') || !is_own_domain(w, domain) || !str_cut(&rest, '/', &word) ||
         !str_cut(&rest, '/', &ns) || !str_cut(&rest, '/', &word))
         return;
@@ -136,60 +166,6 @@ static void check_principal(struct world *w, const struct check *c, const struct
 }
 
 /* ---- ports ---- */
-
-/* How the workloads of a policy use a port number. */
-struct port_use {
-    bool is_listened_on, has_workload;
-    uint16_t leads_to; /* where they listen, if callers address the number; else 0 */
-};
-
-static void add_port_use(struct world *w, struct workload_query q, uint64_t port,
-                         struct port_use *use)
-{
-    struct selection s = workloads_select(w, q);
-    const struct known_workload *x;
-
-    while (!use->is_listened_on && (x = selection_next(&s))) {
-        use->has_workload = true;
-        use->is_listened_on = x->role == ROLE_OF_GATEWAY; /* its ports are those of Gateways */
-        for (size_t i = 0; i < x->port_count; i++) {
-            uint16_t listens_on = container_port_named(&x->labels, x->ports[i].target_port);
-
-            use->is_listened_on = use->is_listened_on || listens_on == port;
-            if (x->ports[i].number == port)
-                use->leads_to = listens_on;
-        }
-    }
-}
-
-/* A policy for a whole namespace may name any ports. */
-static struct port_use port_use_of(struct world *w, const struct object *o, uint64_t port)
-{
-    const struct policy_target *target = catalog_policy_target(o);
-    const struct target_ref *t;
-    struct port_use use = {0};
-
-    if (index_selector_of(o)->labels.count > 0)
-        add_port_use(w, selectors_query(w, o), port, &use);
-    for (size_t i = 0; target && (t = policy_target_at(target, i)); i++) {
-        const struct workload_query named = {
-            .roles = ROLE_OF_SERVICE, .ns = o->meta.ns, .name = t->name};
-
-        use.is_listened_on |= !str_eq(t->kind, STR("Service"));
-        add_port_use(w, named, port, &use);
-    }
-    return use;
-}
-
-static bool has_sidecar_ingress(struct world *w, struct str ns)
-{
-    struct multimap_list list = index_in_namespace(w->index, KIND_SIDECAR, ns, &w->scratch);
-    const struct object *o = pop_last(&list);
-
-    while (o && ((const struct sidecar *)o->spec)->ingress_count == 0 && world_may_search(w, 1))
-        o = pop_last(&list);
-    return o != NULL;
-}
 
 static bool may_add_ports(struct world *w, struct str ns)
 {
@@ -202,22 +178,33 @@ static struct str port_key(const uint16_t *port)
     return (struct str){(const char *)port, sizeof(*port)};
 }
 
-/* `refused` has the ports that the document closes, or is NULL if it does not close this one. The
- * port of a service is a mistake; another one may be added later. */
-static void check_port(struct world *w, const struct check *c, const struct object *o,
-                       const struct node *at, uint64_t port, const struct map *refused)
-{
-    const struct port_use use = port_use_of(w, o, port);
+/* The ports that a document names where it refuses. */
+struct named_ports {
+    struct map all;
+    bool has_own; /* one of them may be a port of its workloads */
+};
 
-    if (!use.has_workload || use.is_listened_on || (!use.leads_to && may_add_ports(w, c->m->ns)))
-        return;
-    UNSAFE_IF(refused && use.leads_to && !map_get(refused, port_key(&use.leads_to)), c,
-              FIND_WORKLOAD_PORT, at, "no selected workload listens on port %u", (unsigned)port)
-        ->hint = use.leads_to ? arena_printf(c->f->arena,
-                                             "that is the port of the service; write %u, on which "
-                                             "the application listens",
-                                             use.leads_to)
-                              : STR_NONE;
+static void name_port(struct world *w, const struct object *o, uint16_t port,
+                      struct named_ports *named)
+{
+    if (!map_put(&named->all, port_key(&port), w) && !named->has_own)
+        named->has_own = !ports_lack(w, o, port);
+}
+
+/* `refused` is NULL if the document does not close this port. Beside a port of the workloads, it
+ * may name one that they will have later, but not that of the service in place of theirs. */
+static void check_port(struct world *w, const struct check *c, const struct object *o,
+                       const struct node *at, uint32_t port, const struct named_ports *refused)
+{
+    const struct port_survey s =
+        ports_is_aimed(o) ? ports_survey(w, o, port) : (struct port_survey){0};
+
+    if (refused && !refused->has_own)
+        ports_report(w, c, o, at, port, true);
+    else if (s.has_service && !s.has_gateway && !s.is_listened_on && !s.is_incomplete &&
+             (s.leads_to || !may_add_ports(w, c->m->ns)))
+        ports_report(w, c, o, at, port,
+                     refused && s.leads_to && !map_get(&refused->all, port_key(&s.leads_to)));
 }
 
 /* ---- tokens ---- */
@@ -342,9 +329,8 @@ struct visit {
     struct world *world;
     const struct check *check;
     const struct object *policy;
-    bool refuses;      /* the values that are being visited */
-    bool has_any_port; /* a Sidecar may open any */
-    struct map refused_ports;
+    bool refuses; /* the values that are being visited */
+    struct named_ports refused_ports;
     const struct node *token[2]; /* the first value that needs one, by `refuses` */
     bool has_token[2];
 };
@@ -357,12 +343,13 @@ static void note_port(void *arg, enum attribute a, struct str value, const struc
 
     (void)at;
     if (port)
-        map_put(&v->refused_ports, port_key(&port), v);
+        name_port(v->world, v->policy, port, &v->refused_ports);
 }
 
 static void check_value(void *arg, enum attribute a, struct str value, const struct node *at)
 {
     struct visit *v = arg;
+    const struct object *refusing = v->refuses ? v->policy : NULL;
     uint64_t port;
 
     if (attribute_scope(a) == SCOPE_TOKEN && !v->has_token[v->refuses]) {
@@ -382,12 +369,12 @@ static void check_value(void *arg, enum attribute a, struct str value, const str
     else if (a == ATTRIBUTE_PEER_ACCOUNT)
         check_account(v->world, v->check, at, value);
     else if (a == ATTRIBUTE_PEER_PRINCIPAL)
-        check_principal(v->world, v->check, at, value);
+        check_principal(v->world, v->check, at, value, refusing);
     else if (a == ATTRIBUTE_PEER_TRUST_DOMAIN)
-        check_domain(v->world, v->check, at, value);
-    else if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT && !v->has_any_port &&
-             str_uint(value, 1, UINT16_MAX, &port))
-        check_port(v->world, v->check, v->policy, at, port, v->refuses ? &v->refused_ports : NULL);
+        check_domain(v->world, v->check, at, value, refusing);
+    else if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT && str_uint(value, 1, UINT16_MAX, &port))
+        check_port(v->world, v->check, v->policy, at, (uint32_t)port,
+                   v->refuses ? &v->refused_ports : NULL);
 }
 
 const struct object *validate_index_floor(const struct validate_index *x, struct str root_namespace,
@@ -424,22 +411,22 @@ static void check_floor(struct world *w, const struct check *c, const struct obj
 static void check_port_modes(struct world *w, const struct check *c, const struct object *o)
 {
     const struct peer_authentication *p = o->spec;
-    struct map named = {0};
+    struct named_ports named = {0};
     bool is_strict;
 
-    if (p->port_level_count == 0 || has_sidecar_ingress(w, c->m->ns))
+    if (p->port_level_count == 0)
         return;
     is_strict = p->mtls.mode == PEER_MTLS_STRICT ||
                 (p->mtls.mode == PEER_MTLS_UNSET && selectors_inherits_strict(w, o));
     for (size_t i = 0; i < p->port_level_count; i++)
-        map_put(&named, port_key(&(uint16_t){(uint16_t)p->port_level[i].port}), w);
+        name_port(w, o, (uint16_t)p->port_level[i].port, &named);
     for (size_t i = 0; i < p->port_level_count; i++) {
         const struct port_mtls *m = &p->port_level[i];
 
         check_port(w, c, o, m->value.node, m->port,
                    !is_strict && m->value.mode == PEER_MTLS_STRICT ? &named : NULL);
     }
-    map_done(&named);
+    map_done(&named.all);
 }
 
 /* An ALLOW policy that also demands a token admits nobody without one. The server may have a
@@ -468,12 +455,11 @@ void policies_check(struct world *w, const struct check *c, const struct object 
         check_port_modes(w, c, o);
         return;
     }
-    v.has_any_port = has_sidecar_ingress(w, c->m->ns);
     authorization_each_value_that(c->m, o->spec, true, note_port, &v);
     authorization_each_value_that(c->m, o->spec, true, check_value, &v);
     v.refuses = false;
     authorization_each_value_that(c->m, o->spec, false, check_value, &v);
-    map_done(&v.refused_ports);
+    map_done(&v.refused_ports.all);
     check_tokens(&v);
     policies_check_providers(w, c, o);
 }

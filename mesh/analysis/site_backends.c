@@ -187,3 +187,23 @@ bool site_backends_is_outside(struct world *w, const struct backend_query *q)
     }
     return false;
 }
+
+struct str site_backends_place(struct world *w, const struct open_backend *b)
+{
+    return b->host.n
+               ? arena_printf(&w->scratch, "port %u of the host %.*s", b->port, STR_ARG(b->host))
+               : arena_printf(&w->scratch, "a future instance of %.*s", STR_ARG(b->service));
+}
+
+struct str site_backends_remedy(struct world *w, const struct open_backend *b)
+{
+    const struct str app = labels_get(&b->selector, STR("app"));
+
+    if (b->allowed_by)
+        return arena_printf(&w->scratch, "%.*s must be STRICT there",
+                            STR_ARG(object_label(&w->scratch, &b->allowed_by->meta)));
+    if (str_eq(b->ns, w->root_namespace))
+        return STR("require mutual TLS in the whole mesh with: weft secure");
+    return arena_printf(&w->scratch, "require mutual TLS with: weft secure %.*s -n %.*s",
+                        STR_ARG(app.n ? app : b->service), STR_ARG(b->ns));
+}

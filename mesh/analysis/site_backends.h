@@ -40,3 +40,6 @@ struct backend_query {
 const struct open_backend *site_backends_find_open(struct world *w, const struct backend_query *q);
 /* Do documents give the name to something that no agent stands before? */
 bool site_backends_is_outside(struct world *w, const struct backend_query *q);
+/* These two return parts of a message: where the backend is open, and how to close it. */
+struct str site_backends_place(struct world *w, const struct open_backend *b);
+struct str site_backends_remedy(struct world *w, const struct open_backend *b);

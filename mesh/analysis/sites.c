@@ -127,30 +127,13 @@ static void search_policy(struct search *x, enum site_restriction which,
 
 /* ---- backends ---- */
 
-static struct str remedy_for(struct search *x, const struct open_backend *b)
-{
-    const struct str app = labels_get(&b->selector, STR("app"));
-
-    if (b->allowed_by)
-        return arena_printf(x->a, "%.*s must be STRICT there",
-                            STR_ARG(object_label(x->a, &b->allowed_by->meta)));
-    if (str_eq(b->ns, x->w->root_namespace))
-        return STR("require mutual TLS in the whole mesh with: weft secure");
-    return arena_printf(x->a, "require mutual TLS with: weft secure %.*s -n %.*s",
-                        STR_ARG(app.n ? app : b->service), STR_ARG(b->ns));
-}
-
 static void add_backend(struct search *x, const struct open_backend *b)
 {
-    const struct str place =
-        b->host.n ? arena_printf(x->a, "port %u of the host %.*s", b->port, STR_ARG(b->host))
-                  : arena_printf(x->a, "a future instance of %.*s", STR_ARG(b->service));
-
     push_gap(x, GAP_OPEN,
              arena_printf(x->a, "whoever reaches %.*s bypasses the restrictions of %.*s; %.*s",
-                          STR_ARG(place),
+                          STR_ARG(site_backends_place(x->w, b)),
                           STR_ARG(labels_get(&x->gateway->meta.labels, STR(SITE_LABEL))),
-                          STR_ARG(remedy_for(x, b))));
+                          STR_ARG(site_backends_remedy(x->w, b))));
     x->gaps->backend = b;
 }
 
@@ -466,7 +449,8 @@ void sites_check(struct world *w, const struct check *c, const struct object *o)
     warn_of_deleted(w, c);
     for (const struct site_gap *gap = search_site(w, o).gaps; gap; gap = gap->next) {
         /* The error is one of the change, which may not have the Gateway. */
-        if (gap->kind == GAP_OPEN && answers_for(w, c->m, gap))
+        if (gap->kind == GAP_OPEN && answers_for(w, c->m, gap) &&
+            !(w->scope && w->scope->restores == RESTORES_ALL))
             FAIL(c, NULL, FIND_REFERENCE, "%.*s", STR_ARG(gap->text))->object = STR_NONE;
         else
             WARN_AS(c, FIND_WARNING, NULL, "%.*s", STR_ARG(gap->text));

@@ -1,6 +1,7 @@
 /* Stored documents that leave access wider than they say, and changes that make them so. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/analysis/ports.h"
 #include "mesh/analysis/sites.h"
 #include "mesh/document/decode.h"
 #include "mesh/document/encode.h"
@@ -13,6 +14,9 @@ _Static_assert(KIND_COUNT <= 64, "a kind is a bit");
 
 #define OUTBOUND (KIND_BIT(KIND_MESH_CONFIG) | KIND_BIT(KIND_SIDECAR))
 #define ENTRIES  (KIND_BIT(KIND_SERVICE_ENTRY) | OUTBOUND)
+#define BACKENDS                                                                                   \
+    (KIND_BIT(KIND_PEER_AUTHENTICATION) | KIND_BIT(KIND_GATEWAY) |                                 \
+     KIND_BIT(KIND_VIRTUAL_SERVICE) | KIND_BIT(KIND_HTTP_ROUTE) | KIND_BIT(KIND_GRPC_ROUTE))
 
 enum input {
     ANY_DOCUMENT, /* it has no nodes */
@@ -29,12 +33,15 @@ static const struct {
 } checks[] = {
     {KIND_AUTHORIZATION_POLICY, policies_check, KIND_BIT(KIND_REQUEST_AUTHENTICATION), PROTECTING},
     {KIND_AUTHORIZATION_POLICY, selectors_check, 0, PROTECTING},
+    {KIND_AUTHORIZATION_POLICY, gateway_protections_check_password, BACKENDS, PROTECTING},
     {KIND_PEER_AUTHENTICATION, policies_check, 0, PROTECTING},
     {KIND_PEER_AUTHENTICATION, selectors_check, KIND_BIT(KIND_PEER_AUTHENTICATION), PROTECTING},
     {KIND_REQUEST_AUTHENTICATION, selectors_check, 0, PROTECTING},
+    {KIND_REQUEST_AUTHENTICATION, ports_check_http, 0, PROTECTING},
     {KIND_SIDECAR, selectors_check, OUTBOUND, PROTECTING},
     {KIND_RATE_LIMIT, selectors_check, 0, PROTECTING},
     {KIND_RATE_LIMIT, rate_limits_check, 0, PROTECTING},
+    {KIND_RATE_LIMIT, ports_check_http, 0, PROTECTING},
     {KIND_WASM_PLUGIN, selectors_check, 0, PROTECTING},
     {KIND_WASM_PLUGIN, extensions_check, 0, PROTECTING},
     {KIND_TRAFFIC_EXTENSION, selectors_check, 0, PROTECTING},
@@ -42,6 +49,7 @@ static const struct {
     {KIND_VIRTUAL_SERVICE, uncaptured_check, ENTRIES, PROTECTING},
     {KIND_VIRTUAL_SERVICE, routes_check_twins, 0, PROTECTING},
     {KIND_VIRTUAL_SERVICE, merged_routes_check, 0, PROTECTING},
+    {KIND_VIRTUAL_SERVICE, gateway_protections_check_routes, 0, PROTECTING},
     {KIND_VIRTUAL_SERVICE, route_effects_check, 0, WITH_NODES},
     {KIND_DESTINATION_RULE, uncaptured_check, ENTRIES, ANY_DOCUMENT},
     {KIND_DESTINATION_RULE, selectors_check, 0, PROTECTING},

@@ -1,6 +1,7 @@
 /* Which checks a document gets, and which others a change concerns. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/analysis/ports.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/derive/derive.h"
 #include "mesh/kinds/credential.h"
@@ -61,13 +62,14 @@ static void check_provider(struct world *w, const struct check *c, const struct 
         w->scope->check_credential(c, &k);
 }
 
-#define CHECKS_MAX 5
+#define CHECKS_MAX 6
 
 static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_GATEWAY] = {gateways_check, sites_check, sites_check_policies, site_coverage_check,
                       gateway_api_check_name},
     [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check, merged_routes_check,
-                              uncaptured_check, gateway_api_check_name},
+                              uncaptured_check, gateway_protections_check_routes,
+                              gateway_api_check_name},
     [KIND_KUBERNETES_GATEWAY] = {gateway_api_check_gateway},
     [KIND_HTTP_ROUTE] = {gateway_api_check_route},
     [KIND_GRPC_ROUTE] = {gateway_api_check_route},
@@ -80,13 +82,14 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_SERVICE] = {selectors_check},
     [KIND_SIDECAR] = {selectors_check},
     [KIND_PEER_AUTHENTICATION] = {selectors_check, policies_check},
-    [KIND_REQUEST_AUTHENTICATION] = {selectors_check, policies_check_protocols},
-    [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check},
+    [KIND_REQUEST_AUTHENTICATION] = {selectors_check, policies_check_protocols, ports_check_http},
+    [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check,
+                                   gateway_protections_check_password},
     [KIND_TELEMETRY] = {selectors_check, policies_check_providers},
     [KIND_PROXY_CONFIG] = {selectors_check},
     [KIND_WASM_PLUGIN] = {selectors_check, extensions_check},
     [KIND_TRAFFIC_EXTENSION] = {selectors_check, extensions_check},
-    [KIND_RATE_LIMIT] = {rate_limits_check, selectors_check},
+    [KIND_RATE_LIMIT] = {rate_limits_check, selectors_check, ports_check_http},
     [KIND_IDENTITY_PROVIDER] = {check_provider},
     [KIND_CREDENTIAL] = {check_secrets},
     [KIND_MESH_CONFIG] = {check_secrets},
@@ -392,6 +395,8 @@ static void check_exposed(struct world *w, const struct trial *t, struct finding
 
         if (count_unsafe(w, o) <= before[i])
             continue;
+        if (!w->scope || w->scope->restores != RESTORES_ALL)
+            findings_refuse_unsafe(f);
         unsafe_check(w, o, f);
         for (struct finding *x = last ? last->next : f->first; x; x = x->next) {
             x->file = STR_NONE;
@@ -412,7 +417,8 @@ void validate_change(struct validate_index *index, const struct object_list *tou
     size_t errors = f->errors;
     struct world w;
 
-    findings_refuse_unsafe(f);
+    if (!scope || scope->restores == RESTORES_NOTHING)
+        findings_refuse_unsafe(f);
     if (f->errors > errors) /* the set is analysed only if each document is valid */
         return;
     after = derive_after(index, touched, deletion_count);

@@ -31,6 +31,13 @@ struct known_workload {
     bool is_on_loopback; /* its program listens only there */
 };
 
+/* What a change brings back from the history may be unsafe, as it was then. */
+enum restoration {
+    RESTORES_NOTHING,
+    RESTORES_SOME, /* it must not make other documents unsafe */
+    RESTORES_ALL,  /* all documents are then as they were in one revision */
+};
+
 /* Knowledge beyond the documents. Without a scope, undeclared hosts cause no warning. Each function
  * may be NULL; the checks that need it are then left out. */
 struct validate_scope {
@@ -44,6 +51,7 @@ struct validate_scope {
      * that they cannot hold it up. Empty: all are its own. */
     struct str own_namespaces;
     const struct skipped_document *skipped; /* what was left out of the input (decode.h) */
+    enum restoration restores;
     void *arg;
     bool (*knows_host)(void *arg, struct str fqdn, struct str ns); /* is the name registered? */
     /* These two allocate in `a`, and return the count. */
@@ -76,8 +84,8 @@ const struct object *validate_index_floor(const struct validate_index *x, struct
 
 /* Report what validate_set() would for `touched` after the change, and what the change breaks in
  * other documents. Names in `touched` must be distinct; its last `deletion_count` objects are
- * deleted. Unsafe findings become errors, also those that `f` has already. The index is unchanged
- * afterwards. */
+ * deleted. Unsafe findings become errors, also those that `f` has already, unless the change
+ * restores them. The index is unchanged afterwards. */
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f);
 

@@ -150,8 +150,32 @@ static uint16_t port_for_listener(const struct local_service *s, uint16_t port)
     return s->former_port && port == s->former_port ? s->port : port;
 }
 
+/* Return the spelling to which those of a request are reduced (proxy/auth/variants.h). */
+static struct str usual_spelling(struct arena *arena, enum attribute a, struct str s)
+{
+    const bool is_host = a == ATTRIBUTE_REQUEST_HOST || a == ATTRIBUTE_REQUESTED_SERVER_NAME;
+    size_t n = 0;
+    char *out;
+
+    if (!is_host && a != ATTRIBUTE_REQUEST_METHOD && a != ATTRIBUTE_REQUEST_URL_PATH)
+        return s;
+    out = ARENA_ARRAY(arena, s.n + 1, char);
+    for (size_t i = 0; i < s.n; i++) {
+        const char c = s.p[i];
+
+        if (is_host ? c == '.' && n > 0 && (i + 1 == s.n || s.p[i + 1] == ':')
+                    : c == '/' && n > 0 && out[n - 1] == '/')
+            continue;
+        out[n] = a == ATTRIBUTE_REQUEST_METHOD && c >= 'a' && c <= 'z' ? (char)(c - 'a' + 'A') : c;
+        n++;
+    }
+    return a == ATTRIBUTE_REQUESTED_SERVER_NAME ? arena_lower(arena, (struct str){out, n})
+                                                : (struct str){out, n};
+}
+
+/* A value that refuses also matches in its usual spelling. */
 static struct pattern *patterns(struct set_builder *f, enum attribute a, const struct str *values,
-                                size_t count, size_t *made)
+                                size_t count, bool refuses, size_t *made)
 {
     size_t aliases = f->b->mesh ? f->b->mesh->trust_domain_aliases_count : 0;
     struct pattern *p = ARENA_ARRAY(f->a, count * (aliases + 2), struct pattern);
@@ -159,7 +183,11 @@ static struct pattern *patterns(struct set_builder *f, enum attribute a, const s
 
     *made = 0;
     for (size_t i = 0; i < count; i++) {
+        const struct str usual = refuses ? usual_spelling(&f->b->tmp, a, values[i]) : values[i];
+
         p[(*made)++] = pattern_of(f, a, values[i]);
+        if (!str_eq(usual, values[i]))
+            p[(*made)++] = pattern_of(f, a, usual);
         if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT && names_container_port(f, &p[*made - 1]))
             p[(*made)++] = (struct pattern){.kind = PATTERN_PORT, .port = f->service->port};
         for (size_t k = 0; next_alias(f, a, values[i], k, &alias); k++) {
@@ -204,8 +232,9 @@ static void add_condition(struct set_builder *f, struct clause *c, struct attrib
     made->attribute = a;
     made->ignores_case = a.id == ATTRIBUTE_REQUEST_HOST ||
                          (a.id == ATTRIBUTE_REQUEST_URL_PATH && ignores_path_case(f->from));
-    made->one_of = patterns(f, a.id, values, count, &made->one_of_count);
-    made->none_of = patterns(f, a.id, others, other_count, &made->none_of_count);
+    made->one_of = patterns(f, a.id, values, count, f->action != POLICY_ALLOW, &made->one_of_count);
+    made->none_of =
+        patterns(f, a.id, others, other_count, f->action == POLICY_ALLOW, &made->none_of_count);
     c->count++;
 }
 

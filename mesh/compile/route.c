@@ -8,6 +8,7 @@
 #include "mesh/compile/compile.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/snapshot/retry_word.h"
 
@@ -140,13 +141,43 @@ static void add_headers(struct vhost_builder *v, const struct object *o, const s
     }
 }
 
-static void fill_match(struct vhost_builder *v, const struct object *o,
+/* An expression that tells the cases apart stays as it is, such as one that refuses capitals. */
+static bool may_ignore_case(struct str regex)
+{
+    bool has_letter = false;
+
+    for (size_t i = 0; i < regex.n; i++) {
+        const struct str rest = str_sub(regex, i, regex.n);
+
+        if ((rest.p[0] >= 'A' && rest.p[0] <= 'Z') || str_starts(rest, STR("[:")) ||
+            (str_starts(rest, STR("[^")) && !str_starts(rest, STR("[^/]"))))
+            return false;
+        has_letter = has_letter || (rest.p[0] >= 'a' && rest.p[0] <= 'z');
+    }
+    return has_letter && !str_contains(regex, "\\p") && !str_contains(regex, "\\x");
+}
+
+/* Applications may ignore the case of a path, so a rule that refuses a client does too. */
+static void fill_path(struct vhost_builder *v, const struct object *o, const struct http_rule *rule,
+                      const struct http_rule_match *from, struct route_match *to)
+{
+    const bool refuses = protection_rule_refuses(rule) &&
+                         !(rule->direct_response && rule->direct_response->status >= 500);
+    struct match_string uri = from->uri;
+
+    if (refuses && uri.kind == MATCH_REGEX && may_ignore_case(uri.text))
+        uri.text = arena_printf(&v->b->tmp, "(?i)%.*s", STR_ARG(uri.text));
+    compile_match(v, o, &uri, &to->path);
+    to->path_nocase = from->ignore_uri_case ||
+                      (refuses && (uri.kind == MATCH_EXACT || uri.kind == MATCH_PREFIX));
+}
+
+static void fill_match(struct vhost_builder *v, const struct object *o, const struct http_rule *rule,
                        const struct http_rule_match *from, struct route_match *to)
 {
     struct arena *a = &v->vhost->part.arena;
 
-    compile_match(v, o, &from->uri, &to->path);
-    to->path_nocase = from->ignore_uri_case;
+    fill_path(v, o, rule, from, to);
     compile_match(v, o, &from->method, &to->method);
     compile_match(v, o, &from->scheme, &to->scheme);
     fill_host_match(v, o, &from->authority, &to->authority);
@@ -243,7 +274,7 @@ static void add_route(struct vhost_builder *v, const struct sourced_rule *source
     r->document_rule = source->number;
     r->is_challenge = o->meta.created_ms == CREDENTIAL_CHALLENGE_CREATED_MS;
     if (match)
-        fill_match(v, o, match, &r->match);
+        fill_match(v, o, rule, match, &r->match);
     compile_action(v, o, rule, p->port, r);
     r->timeout_ms = compile_ms_or(rule->timeout_ns, 0);
     r->body_bytes_max = rule->max_request_bytes;

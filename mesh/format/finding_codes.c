@@ -171,7 +171,7 @@ static const struct finding_help codes[] = {
      "name is misspelt, a DENY rule does not stop the caller that was meant. `weft get services` "
      "lists the accounts. A Namespace or ServiceAccount document declares a name that is not in "
      "use yet. Another trust domain must be in `trustDomainAliases` or `caCertificates` of the "
-     "MeshConfig."},
+     "MeshConfig; an unknown one is an error where it would refuse callers of a service."},
     {FIND_NO_PROVIDER, "IST0157",
      "An extension provider is not defined",
      "`extensionProviders` in the MeshConfig has no entry of this name. A CUSTOM policy then "
@@ -185,7 +185,7 @@ static const struct finding_help codes[] = {
      "A Gateway admits none of the hosts of a VirtualService",
      "The rules apply at a gateway only for hosts that one of its servers lists. An entry "
      "`NAMESPACE/HOST` also restricts the namespace of the VirtualService. Add the host to the "
-     "Gateway, or correct it in the VirtualService."},
+     "Gateway, or correct it in the VirtualService. It is an error if a rule refuses requests."},
     {FIND_NO_AUTHENTICATION, "IST0149",
      "A token is tested, but none is verified",
      "Claims and request principals exist only where a RequestAuthentication verifies tokens. "
@@ -195,9 +195,11 @@ static const struct finding_help codes[] = {
      "A policy names a port on which no workload listens",
      "Ports in an AuthorizationPolicy and in `portLevelMtls` are those on which the application "
      "listens, not those of its service. A rule for another port has no effect. It is an error "
-     "if the rule refuses, and names the service's port in place of the application's.\n\n"
+     "if the rule refuses, and names no port of the selected workloads or gateways, or the "
+     "service's port in place of the application's.\n\n"
      "The same holds for `match.ports` of a TrafficExtension or WasmPlugin in mode SERVER. An "
-     "extension for HTTP also gets this warning if its workloads have only TCP ports."},
+     "extension for HTTP, a RateLimit and a RequestAuthentication also get this code if their "
+     "workloads have only TCP ports."},
     {FIND_SUBSETS_BYPASSED, "IST0140",
      "Requests from a gateway bypass a service's subsets",
      "A request is routed once. A gateway's VirtualService that names no subset sends requests "

@@ -160,12 +160,38 @@ static const char *principal_flaw(struct str s)
                : NULL;
 }
 
+/* "/.*" is the prefix of hidden files, and paths such as "/$metadata" and "/a(1)" exist. */
+static bool is_regex(struct str s)
+{
+    return (s.n > 3 && str_ends(s, STR("/.*"))) || str_ends(s, STR(".+")) ||
+           (str_ends(s, STR("$")) && !str_ends(s, STR("/$"))) || str_contains(s, "[^") ||
+           str_contains(s, "[0-9") || str_contains(s, "[a-z") || str_contains(s, "\\d") ||
+           str_contains(s, "\\w") || str_contains(s, "\\.") || (str_has(s, '(') && str_has(s, '|'));
+}
+
+/* Does it have a segment such as ":id"? */
+static bool has_placeholder(struct str path)
+{
+    struct str part;
+
+    while (str_next(&path, '/', &part)) {
+        if (part.n > 1 && part.p[0] == ':' && str_has(STR(LOWER_CASE), part.p[1]) &&
+            !has_any(str_sub(part, 1, part.n), ":.-"))
+            return true;
+    }
+    return false;
+}
+
 static const char *path_flaw(struct str s)
 {
     if (has_any(s, " \t"))
         return "a path has no space";
     if (has_any(s, "?#"))
         return "paths are compared without the query and the fragment";
+    if (is_regex(s))
+        return "a path is no regular expression; write /a/* for all below /a";
+    if (has_placeholder(s))
+        return "write {*} for a segment that varies";
     if (str_contains(s, "{*}") || str_contains(s, "{**}"))
         return NULL;
     if (s.p[0] != '/' && s.p[0] != '*')
@@ -222,6 +248,14 @@ static const char *method_flaw(struct str s)
     return str_has(s, '*') || is_known_method(s) ? star_flaw(s) : "it is not a known method";
 }
 
+/* A star within a header's value may be part of it, as in a media range. */
+static const char *header_flaw(struct str s)
+{
+    if (s.n > 2 && str_starts(s, STR(".*")))
+        return "a value is no regular expression";
+    return s.n > 2 && s.p[0] == '*' && s.p[1] != '/' && str_ends(s, STR("*")) ? star_flaw(s) : NULL;
+}
+
 const char *authorization_value_flaw(enum attribute a, struct str value)
 {
     if (value.n == 0)
@@ -234,6 +268,8 @@ const char *authorization_value_flaw(enum attribute a, struct str value)
         return path_flaw(value);
     if (a == ATTRIBUTE_REQUEST_METHOD)
         return method_flaw(value);
+    if (a == ATTRIBUTE_REQUEST_HEADER || a == ATTRIBUTE_REQUEST_HEADER_ITEMS)
+        return header_flaw(value);
     if (a == ATTRIBUTE_PEER_NAMESPACE)
         return has_any(value, "/.ABCDEFGHIJKLMNOPQRSTUVWXYZ")
                    ? "a namespace is one word in lower case"
@@ -246,6 +282,8 @@ const char *authorization_value_flaw(enum attribute a, struct str value)
         return NULL;
     if (str_has(value, '/'))
         return "a host is written without a scheme or a path";
+    if (value.p[0] == '.' || str_has(value, '\\'))
+        return "write *.DOMAIN for the hosts of a domain";
     if (a == ATTRIBUTE_REQUESTED_SERVER_NAME && str_has(value, ':'))
         return "a server name has no port";
     return star_flaw(value) ? star_flaw(value) : name_flaw(value);
@@ -287,10 +325,47 @@ static void check_other(void *arg, enum attribute a, struct str value, const str
     authorization_check_value(arg, a, value, at, false);
 }
 
+static const char *key_flaw(const struct attribute_ref *a, const struct str *values, size_t count)
+{
+    if (count > 0 && has_any(a->name, "'\""))
+        return "the name in the brackets is written without quotes";
+    if (a->id != ATTRIBUTE_REQUEST_HEADER)
+        return NULL;
+    if (count > 0 && has_any(a->name, " \t"))
+        return "the name of a header has no space";
+    for (size_t i = 0; str_eq(a->name, STR(":path")) && i < count; i++) {
+        if (!str_starts(values[i], STR("/")) && !str_starts(values[i], STR("*")))
+            return "a path begins with '/'";
+    }
+    return NULL;
+}
+
+static void check_key(const struct check *c, const struct authorization_policy *p,
+                      const struct authz_condition *w, bool is_negated)
+{
+    struct attribute_ref a;
+    const char *flaw;
+
+    if (!attribute_find(BY_KEY, w->key, &a))
+        return;
+    flaw = is_negated ? key_flaw(&a, w->not_values, w->not_values_count)
+                      : key_flaw(&a, w->values, w->values_count);
+    if (flaw)
+        UNSAFE_IF(authorization_refuses_by(c->m, p, is_negated), c, FIND_NEVER_MATCHES,
+                  check_member(w->node, "key"), "\"%.*s\" never matches (%s)", STR_ARG(w->key),
+                  flaw);
+}
+
 void authorization_check_values(const struct check *c, const struct authorization_policy *p)
 {
     struct check own = *c;
 
     authorization_each_value_that(c->m, p, true, check_refusing, &own);
     authorization_each_value_that(c->m, p, false, check_other, &own);
+    for (size_t i = 0; i < p->rules_count; i++) {
+        for (size_t k = 0; k < p->rules[i].when_count; k++) {
+            check_key(c, p, &p->rules[i].when[k], false);
+            check_key(c, p, &p->rules[i].when[k], true);
+        }
+    }
 }

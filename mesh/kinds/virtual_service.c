@@ -141,7 +141,7 @@ static const struct field http_match_fields[] = {
      .flags = FIELD_PRESENT, .editor = EDITOR_FREE,
      .meaning = "Query parameters that must match; {} means present."},
     {"ignoreUriCase", FIELD_BOOL, SCHEMA_AT(http_rule_match, ignore_uri_case),
-     .editor = EDITOR_FREE, .meaning = "Compare the path without case (not for regex)."},
+     .editor = EDITOR_FREE, .meaning = "Compare the path without case (not for regex). A rule that refuses with 4xx always does."},
     {"withoutHeaders", FIELD_MATCH_MAP, SCHEMA_LIST(http_rule_match, without_headers),
      .flags = FIELD_PRESENT | FIELD_STAR, .check = common_check_header_name,
      .editor = EDITOR_FREE, .meaning = "Headers that must not match; {} means absent."},

@@ -88,7 +88,8 @@ def by_names(table):
 # A key is the end of a path, without indexes; the longest that fits counts. A map's key is at "NAME.key".
 VALUES = by_names(
     {
-        "hosts hostnames sniHosts notHosts subjectAltNames trustDomains notTrustDomains trustDomainAliases": host,
+        "hosts hostnames sniHosts notHosts subjectAltNames trustDomains trustDomainAliases": host,
+        "notTrustDomains": lambda i: "*." + host(i),
         "egress.hosts": lambda i: "*/" + (host(i) if i > 1 else (WEB, OUTSIDE)[i]),
         "servers.hosts": lambda i: host(i) if i else "*",
         "VirtualService.gateways match.gateways": lambda i: "long" if i else "mesh",

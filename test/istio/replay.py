@@ -21,7 +21,12 @@ AGE_SECONDS = 1.1  # the ages of documents count in whole seconds
 PROXY_KINDS = {"AuthorizationPolicy", "DestinationRule", "RequestAuthentication", "VirtualService"}
 CREDENTIAL_KEYS = ("certificate", "privateKey", "caCertificates", "crl")
 FAILURES = {"closed", "reset", "silent", "200 cut", *range(500, 600)}
-IDLE_PRINCIPALS = ("cluster.local/ns/*/sa/shop", "spiffe://cluster.local/ns/default/sa/shop", "*/ns/bank/*")
+IDLE_PRINCIPALS = (
+    "cluster.local/ns/*/sa/shop",
+    "spiffe://cluster.local/ns/default/sa/shop",
+    "*/ns/bank/*",
+    "other.test/ns/default/sa/shop",
+)
 IDLE_SOURCES = [{"namespaces": ["Bank"]}, *({"principals": [principal]} for principal in IDLE_PRINCIPALS)]
 
 
@@ -55,6 +60,7 @@ def without_idle_values(short: Json) -> Json:
         return short
     rules = json.loads(json.dumps(short["spec"].get("rules", [])).replace('"/m/*/n"', '"/m/{*}/n"'))
     kept = [rule for rule in rules if not any(entry["source"] in IDLE_SOURCES for entry in rule.get("from", []))]
+    kept = [rule for rule in kept if not any(entry.get("values") == ["*n*"] for entry in rule.get("when", []))]
     return {**short, "spec": {**short["spec"], "rules": kept}} if kept else short
 
 

@@ -201,6 +201,16 @@ static enum change_outcome restore(struct change *x)
 
 /* ---- checking ---- */
 
+static enum restoration restoration_of(const struct server_state *s, const struct change *x)
+{
+    if (x->restore < 0)
+        return RESTORES_NOTHING;
+    if (x->restore + 1 != revision_current(s->revisions) &&
+        (x->reverts || x->restored_namespaces.n))
+        return RESTORES_SOME;
+    return x->restored_kind ? RESTORES_SOME : RESTORES_ALL;
+}
+
 /* References are checked in the whole set, because removing a subset may break a rule that this
  * change does not touch. Warnings are given only for the documents that were sent. */
 static void check_set(struct server_state *s, struct change *x)
@@ -209,6 +219,7 @@ static void check_set(struct server_state *s, struct change *x)
 
     scope.own_namespaces = x->namespaces;
     scope.skipped = x->skipped;
+    scope.restores = restoration_of(s, x);
     validate_change(publish_index(s->publish), &x->objects, x->deletion_count, &scope,
                     &x->findings);
     gateway_hosts_check(x);

@@ -108,6 +108,9 @@ def test_explain_predicts_dropped_headers_and_the_limit(m):
 
 def test_a_password_is_set_changed_and_removed(m):
     publish(m, "staff", TO_WEB)
+    refused = m.control.weft("apply", "-f", "-", text=password_policy("staff"))
+    assert refused.returncode == 4 and "weft secure web -n default" in refused.stderr
+    assert m.control.weft("secure", "web").returncode == 0
     done = m.apply(password_policy("staff"))
     assert 'no Credential "staff" with users' in done.stdout + done.stderr
     assert status(m, "staff.test/", "-u", "alice:one") == "403"

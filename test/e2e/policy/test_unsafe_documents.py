@@ -60,6 +60,8 @@ def test_stored_documents_are_named_before_and_after_an_upgrade(monkeypatch):
         wait_until("the change is undone", lambda: problems() == ["default/path", "default/port"])
         assert weft("delete", "-f", "-", text=IDLE_PATH + IDLE_PORT).returncode == 0
         assert problems() == []
+        assert weft("revert", str(m.revision())).returncode == 0
+        assert problems() == ["default/path", "default/port"]
 
 
 def test_a_standalone_agent_starts_with_one_and_loads_no_other(tmp_path):

@@ -274,7 +274,7 @@ def random_rule(r, client):
         "principals": ["*", "*/sa/client", "cluster.local/ns/default/sa/client", "cluster.local/ns/other/*"],
         "namespaces": ["default", "def*", "*lt", "sa"],
         "serviceAccounts": ["client", "default/web"],
-        "trustDomains": ["cluster.local", "clusterxlocal"],
+        "trustDomains": ["cluster.local", "clusterxlocal*"],
         "ipBlocks": [client, "192.0.2.0/24"],
         "requestPrincipals": ["*", "a.test/*", "*/ann", "a.test/bob", "a.*", "*nn", "ann"],
     }

@@ -114,6 +114,11 @@ def policy(action, *rules, name="guard", **more):
     return for_envoys("AuthorizationPolicy", name, {"action": action, "rules": list(rules), **more})
 
 
+def deny_everywhere(rule):
+    """A policy with a selector must name a port of its workloads."""
+    return document("AuthorizationPolicy", "guard", {"action": "DENY", "rules": [rule]})
+
+
 def source(host):
     return {"from": [{"source": {"ipBlocks": [host.ip4]}}]}
 
@@ -253,10 +258,10 @@ NARROWINGS = {
     "path": lambda m: (allow(m, to(paths=["/a*"])), allow(m, to(paths=["/a/b", "/a/c*"])), HTTP),
     "order": lambda m: (allow(m, blocks(A), blocks(B)), allow(m, blocks(B), blocks(A)), []),
     "denial": lambda m: (policy("DENY", blocks(PART)), policy("DENY", blocks(A)), ALL),
-    "port": lambda m: (policy("DENY", to(ports=["1"])), policy("DENY", blocks(A) | to(ports=[str(ECHO)])), ["db"]),
+    "port": lambda m: (deny_everywhere(to(ports=["1"])), deny_everywhere(blocks(A) | to(ports=[str(ECHO)])), ["db"]),
     "other-site": lambda m: (
-        policy("DENY", to(ports=["1"])),
-        policy("DENY", to(ports=["443"], hosts=["b.site.test", "b.site.test:*"])),
+        deny_everywhere(to(ports=["1"])),
+        deny_everywhere(to(ports=["443"], hosts=["b.site.test", "b.site.test:*"])),
         [],
     ),
     "audit": lambda m: (policy("AUDIT", blocks(PART)), policy("AUDIT", blocks(A)), []),

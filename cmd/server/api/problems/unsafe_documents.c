@@ -8,6 +8,8 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/site.h"
 #include "mesh/os/problems.h"
 #include "store/records/revision.h"
 
@@ -42,6 +44,24 @@ static void note_unsafe(void *arg, const struct object *o, const struct finding 
     map_put(&s->by_label, x->object, problem);
 }
 
+/* An open site is the problem site-open. Deleting a password does not close its backend. */
+static void note_analysed(void *arg, const struct object *o, const struct finding *x)
+{
+    struct search *s = arg;
+    struct str *problem;
+
+    if (site_is_gateway(o) && x->code != FIND_GATEWAY_CONFLICT)
+        return;
+    if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY || x->code != FIND_WARNING) {
+        note_unsafe(s, o, x);
+        return;
+    }
+    problem = ARENA_NEW(&s->arena, struct str);
+    *problem = arena_printf(&s->arena, "%.*s leaves access wider than it says: %.*s",
+                            STR_ARG(x->object), STR_ARG(x->detail));
+    map_put(&s->by_label, x->object, problem);
+}
+
 static int compare_texts(const void *a, const void *b)
 {
     return str_cmp(*(const struct str *)a, *(const struct str *)b);
@@ -73,7 +93,7 @@ static void search(struct unsafe_documents *u)
     struct search s = {0};
 
     arena_init(&s.arena);
-    validate_find_unsafe(documents_index(stored), &scope, note_unsafe, &s);
+    validate_find_unsafe(documents_index(stored), &scope, note_analysed, &s);
     documents_find_unsafe(stored, note_unsafe, &s);
     problems_done(&u->found);
     list_problems(&s, &u->found);

@@ -47,6 +47,16 @@
 #define INI_RULE(action, line)                                                                     \
     "[AuthorizationPolicy p]\naction = " action "\n[.rules]\nwhen.key = request.headers[a]\n" line \
     "\n"
+#define EDGE_DENY(rule)  POLICY(AT_GATEWAY ", action: DENY, rules: [{" rule "}]")
+#define WHEN(key, value) "when: [{key: '" key "', values: ['" value "']}]"
+#define FOREIGNER        "from: [{source: {principals: [other.test/ns/a/sa/b]}}]"
+#define SERVICE(app, port)                                                                         \
+    IN("v1", "Service", SHOP("more"), "{selector: {app: " app "}, ports: [{name: http, " port "}]}")
+#define PASSWORD(rule)                                                                             \
+    POLICY(AT_GATEWAY ", action: CUSTOM, provider: {credentialName: u}, rules: [{" rule "}]")
+#define HOSTS(list) "to: [{operation: {hosts: [" list "]}}]"
+#define CLOSED_WEB  PEER("w", FOR("web") ", " MODE("STRICT"))
+#define SITE        EDGE AT_EDGE("a.test", "host: web")
 
 #define MESH(spec)                                                                                 \
     IN("mesh.istio.io/v1alpha1", "MeshConfig", "name: default, namespace: istio-system",           \
@@ -116,7 +126,8 @@ static const struct row {
      STRICT("db")},
     {FIND_SELECTOR_CONFLICT,
      PEER("z", FOR("web") ", " MODE("STRICT") ", portLevelMtls: {8080: {mode: DISABLE}}"),
-     STRICT("web"), PEER("p", FOR("web") ", portLevelMtls: {81: {mode: STRICT}}")},
+     STRICT("web"),
+     PEER("p", FOR("web") ", portLevelMtls: {8080: {mode: DISABLE}, 81: {mode: STRICT}}")},
     {FIND_SELECTOR_CONFLICT, NET("Sidecar", "z", "{egress: [{hosts: ['*/*']}]}"),
      NET("Sidecar", "s", "{" ONLY_ENTRIES "}"),
      NET("Sidecar", "s", "{egress: [{hosts: ['./*']}]}")},
@@ -139,9 +150,48 @@ static const struct row {
     {FIND_WORKLOAD_PORT, "", PLUGIN(SERVER_AT("{number: 80}")),
      PLUGIN(SERVER_AT("{number: 80}, {number: 8080}"))},
     {FIND_WORKLOAD_PORT, EDGE, LUA(AT_GATEWAY ", match: [{ports: [{number: 8080}]}]", GUARD),
-     LUA(AT_GATEWAY ", match: [{ports: [{number: 443}]}]", GUARD)},
+     LUA(AT_GATEWAY ", match: [{ports: [{number: 80}, {number: 443}]}]", GUARD)},
     {FIND_WORKLOAD_PORT, "", LUA(AT_GATEWAY ", match: [{mode: SERVER}]", GUARD),
      LUA(AT_GATEWAY ", match: [{mode: CLIENT}]", GUARD)},
+    {FIND_WORKLOAD_PORT, "", DENY(PORTS("'443', '9090'")), DENY(PORTS("'8080', '9090'"))},
+    {FIND_WORKLOAD_PORT, "", DENY(WHEN("destination.port", "81")),
+     POLICY(FOR("later") ", action: DENY, rules: [{" PORTS("'81'") "}]")},
+    {FIND_WORKLOAD_PORT, "", ALLOW("to: [{operation: {notPorts: ['81']}}]"),
+     POLICY("action: DENY, rules: [{" PORTS("'81'") "}]")},
+    {FIND_WORKLOAD_PORT, SERVICE("web", "port: 81, targetPort: 82"), DENY(PORTS("'83'")),
+     DENY(PORTS("'82'"))},
+    {FIND_WORKLOAD_PORT, "", PEER("p", FOR("db") ", portLevelMtls: {80: {mode: STRICT}}"),
+     PEER("p", FOR("db") ", portLevelMtls: {80: {mode: STRICT}, 5432: {mode: STRICT}}")},
+    {FIND_WORKLOAD_PORT, "", LUA(SERVER_AT("{number: 81}"), GUARD),
+     LUA(FOR("web") ", match: [{ports: [{number: 81}]}]", GUARD)},
+    {FIND_WORKLOAD_PORT, EDGE, EDGE_DENY(PORTS("'8443'")), EDGE_DENY(PORTS("'80', '8443'"))},
+    {FIND_WORKLOAD_PORT, "", EDGE EDGE_DENY(PORTS("'8443'")), EDGE_DENY(PORTS("'8443'"))},
+    {FIND_NO_EFFECT, EDGE, HTTP("r", AT_G, "{match: [{port: 8443}], " FORBID "}"),
+     HTTP("r", AT_G, "{match: [{port: 8443}, {port: 80}], " FORBID "}")},
+    {FIND_WORKLOAD_PORT, "", LUA(FOR("queue"), GUARD),
+     LUA(FOR("queue") ", match: [{mode: CLIENT}]", GUARD)},
+    {FIND_WORKLOAD_PORT, "", LIMIT(FOR("queue"), "interval: 1h"), LIMIT(FOR("db"), "interval: 1h")},
+    {FIND_WORKLOAD_PORT, "", TOKENS(FOR("queue")),
+     TOKENS(FOR("queue")) SERVICE("queue", "port: 81")},
+    {FIND_HOST_NOT_SERVED, EDGE, HTTP("r", "hosts: [b.test], gateways: [g]", "{" ADMIN FORBID "}"),
+     HTTP("r", "hosts: [b.test], gateways: [g]", "{" TO_WEB "}")},
+    {FIND_UNKNOWN_CALLER, "", DENY(FOREIGNER), DENY(FOREIGNER) ALIAS("other.test")},
+    {FIND_UNKNOWN_CALLER, "", POLICY("action: DENY, rules: [{" FOREIGNER "}]"),
+     EDGE_DENY(FOREIGNER)},
+    {FIND_NEVER_MATCHES, "", DENY("to: [{operation: {paths: [/a/.*]}}]"),
+     DENY("to: [{operation: {paths: ['/.*', '/a.*', '/$metadata', '/a(1)', '/a:b', '/:f:/*', "
+          "'/[id]', //a]}}]")},
+    {FIND_NEVER_MATCHES, "", DENY(WHEN("request.headers[a]", "*bot*")),
+     DENY(WHEN("request.headers[accept]", "*/*"))},
+    {FIND_NEVER_MATCHES, "", DENY(WHEN("request.headers[\"a\"]", "1")),
+     ALLOW(WHEN("request.headers[\"a\"]", "1"))},
+    {FIND_NEVER_MATCHES, "", DENY(WHEN("request.headers[:path]", "a")),
+     DENY(WHEN("request.headers[:path]", "/a"))},
+    {FIND_WARNING, SITE, PASSWORD(HOSTS("a.test")), PASSWORD(HOSTS("a.test")) CLOSED_WEB},
+    {FIND_WARNING, SITE, PASSWORD(""), PASSWORD(HOSTS("b.test"))},
+    {FIND_WARNING, SITE, PASSWORD(HOSTS("'*.test'")), EDGE_DENY(HOSTS("a.test"))},
+    {FIND_WARNING, EDGE AT_EDGE("'*'", "host: web"), PASSWORD(HOSTS("'a.test:80'")),
+     CLOSED_WEB PASSWORD("")},
     {FIND_WARNING, "", LUA(FOR("web"), "local " GUARD), LUA(FOR("web"), "x = 1")},
     {FIND_NO_AUTHENTICATION, "", DENY(CLAIMS("values")), DENY(CLAIMS("values")) TOKENS(FOR("web"))},
     {FIND_NO_AUTHENTICATION, "", ALLOW(CLAIMS("notValues")), DENY(CLAIMS("notValues"))},
@@ -190,6 +240,7 @@ static const struct row {
 struct server {
     struct docs docs;
     struct validate_index *index;
+    enum restoration restores;
 };
 
 static void store(struct server *s, const char *text, int64_t created_ms)
@@ -235,6 +286,7 @@ static int send_change(struct server *s, const char *text, struct documents_how 
     if (documents_read(str_from(text), STR("sent"), &how, &d.arena, &d.objects, &d.findings))
         docs_print(&d);
     scope.skipped = skipped;
+    scope.restores = s->restores;
     validate_change(s->index, &d.objects, how.is_for_deletion ? d.objects.count : 0, &scope,
                     &d.findings);
     for (const struct finding *x = d.findings.first; x; x = x->next) {
@@ -289,6 +341,10 @@ static const char *judge(const char *stored, const char *sent, int code)
     store(&s, sent, 5000);
     if (!flaw && has_problem(&s) != (code != 0))
         flaw = code ? "it is no problem when it is stored" : "it is a problem when it is stored";
+    s.restores = RESTORES_SOME;
+    if (!flaw && apply(&s, sent))
+        flaw = "a rollback cannot restore it";
+    s.restores = RESTORES_NOTHING;
     if (!flaw && code && (apply(&s, OTHERS) || take_away(&s, sent)))
         flaw = "it holds up other changes, or its deletion";
     stop(&s);
@@ -329,6 +385,9 @@ static const struct value {
      "ann"},
     {"to: [{operation", "paths", "notPaths", NULL, "admin/*"},
     {"to: [{operation", "paths", "notPaths", NULL, "/admin/*/delete"},
+    {"to: [{operation", "paths", "notPaths", NULL, "/admin$"},
+    {"to: [{operation", "paths", "notPaths", NULL, "/admin/:id"},
+    {"to: [{operation", "hosts", "notHosts", NULL, ".a.test"},
     {"to: [{operation", "methods", "notMethods", NULL, "POST, DELETE"},
     {"to: [{operation", "hosts", "notHosts", NULL, "http://web"},
     {NULL, NULL, NULL, "connection.sni", "a.test:443"},
@@ -399,6 +458,8 @@ TEST(a_change_that_makes_another_document_unsafe_is_refused)
         {FIND_ANY_ADDRESS, "", ENTRY("e", "TCP", "resolution: NONE"), CLOSED},
         {FIND_SELECTOR_CONFLICT, PEER("z", MODE("STRICT")), PEER("p", MODE("STRICT")),
          PEER("z", MODE("PERMISSIVE"))},
+        {FIND_WARNING, CLOSED_WEB, SITE PASSWORD(""), NULL},
+        {FIND_WARNING, EDGE, PASSWORD(""), AT_EDGE("a.test", "host: web")},
     };
 
     for (size_t i = 0; i < COUNT(changes); i++) {
@@ -408,7 +469,10 @@ TEST(a_change_that_makes_another_document_unsafe_is_refused)
         start(&s, changes[i].older);
         store(&s, changes[i].exposed, 5000);
         CHECK(!has_problem(&s));
-        CHECK_INT(change ? apply(&s, change) : take_away(&s, changes[i].older), changes[i].code);
+        for (s.restores = RESTORES_NOTHING; s.restores <= RESTORES_ALL; s.restores++)
+            CHECK_INT(change ? apply(&s, change) : take_away(&s, changes[i].older),
+                      s.restores == RESTORES_ALL ? 0 : changes[i].code);
+        s.restores = RESTORES_NOTHING;
         CHECK_INT(
             take_away(&s,
                       arena_printf(&s.docs.arena, "%s%s", changes[i].older, changes[i].exposed).p),

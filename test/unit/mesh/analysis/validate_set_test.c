@@ -128,7 +128,7 @@ static const struct row {
     {FIND_WORKLOAD_PORT, false, SCRIPT(FOR("web"), "SERVER", "80"),
      SCRIPT(FOR("web"), "SERVER", "8080"), "write 8080"},
     {FIND_WORKLOAD_PORT, false, EDGE SCRIPT(AT_GATEWAY, "CLIENT", "8080"),
-     EDGE SCRIPT(AT_GATEWAY, "CLIENT", "80"), "no Gateway has port 8080"},
+     EDGE SCRIPT(AT_GATEWAY, "CLIENT", "80"), "listens on port 8080"},
     {FIND_WORKLOAD_PORT, false, EDGE SCRIPT(AT_GATEWAY, "SERVER", "80"),
      EDGE SCRIPT(AT_GATEWAY, "CLIENT", "80"), "write mode CLIENT"},
     {FIND_UNKNOWN_HOST, false, CALLS("", "outbound|80||web.shop.svc.other.test"),

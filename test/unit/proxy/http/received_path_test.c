@@ -88,6 +88,31 @@ TEST(a_spelling_must_have_the_same_route)
     gateway_stop(&g);
 }
 
+TEST(a_route_that_refuses_matches_its_path_in_any_case)
+{
+    gateway_start(&g, ORIGIN_HTTP);
+    CHECK_ROWS(ROUTES("{match: [{uri: {prefix: /admin}}, {uri: {regex: '/s/[^/]+/key'}}, "
+                      "{uri: {regex: '/u/[A-Z]+'}}], directResponse: {status: 403}}, "
+                      "{match: [{uri: {prefix: /down}}], directResponse: {status: 503}}, "
+                      "{" TO_WEB "}"),
+               {"/Admin", "403"}, {"/S/a/KEY", "403"}, {"/u/A", "403"}, {"/u/a", "/u/a"},
+               {"/Down", "/Down"});
+    gateway_stop(&g);
+}
+
+#define DENY(operation)                                                                            \
+    ALL_TO_WEB POLICY("{action: DENY, rules: [{to: [{operation: {" operation "}}]}]}")
+
+TEST(a_value_that_refuses_may_have_another_spelling)
+{
+    gateway_start(&g, ORIGIN_HTTP);
+    CHECK_ROWS(DENY("paths: [//admin]"), {"/admin", "403"}, {"/x", "/x"});
+    CHECK_ROWS(DENY("methods: [get]"), {"/x", "403"});
+    CHECK_ROWS(DENY("hosts: ['*.test.']"), {"/x", "403"});
+    CHECK_ROWS(DENY("notMethods: [get], paths: [/x]"), {"/x", "403"}, {"/y", "/y"});
+    gateway_stop(&g);
+}
+
 TEST(a_spelling_escapes_no_password_and_no_rate_limit)
 {
     gateway_start(&g, ORIGIN_HTTP);
