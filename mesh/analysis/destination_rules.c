@@ -3,6 +3,7 @@
 
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/destination_rule.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/snapshot/app_protocol.h"
 #include "mesh/snapshot/snapshot.h"
@@ -206,4 +207,39 @@ void destination_rules_check(struct world *w, const struct check *c, const struc
                     STR_ARG(fqdn), STR_ARG(r->subsets[i].name));
     }
     check_strict(w, c, r, fqdn);
+}
+
+static bool has_plaintext_port(const struct known_service *s)
+{
+    for (size_t i = 0; !s->is_registered && i < s->port_count; i++) {
+        if (!app_is_tls(s->ports[i].protocol))
+            return true;
+    }
+    return false;
+}
+
+void destination_rules_check_wider(struct world *w, const struct check *c, const struct object *o)
+{
+    struct multimap_list wildcards = multimap_get(&w->index->policies, STR("*"));
+    const struct destination_rule *own = o->spec;
+    struct known_service s;
+
+    /* A rule with any settings of TLS has decided for itself. */
+    if (wildcards.count == 0 || str_has(own->host, '*') || protection_is_in(o) ||
+        (own->traffic_policy && own->traffic_policy->tls))
+        return;
+    s = services_find(w, world_fqdn(w, own->host, c->m->ns), c->m->ns);
+    for (const struct object *wider; world_may_search(w, 1) && (wider = pop_last(&wildcards));) {
+        const struct destination_rule *r = wider->spec;
+
+        if (!r->traffic_policy || !protection_originates_tls(r->traffic_policy->tls) ||
+            r->workload_selector || !match_host(r->host, s.fqdn) || !has_plaintext_port(&s) ||
+            !(str_eq(wider->meta.ns, c->m->ns) || str_eq(wider->meta.ns, w->root_namespace)))
+            continue;
+        UNSAFE(c, FIND_NO_EFFECT, check_member(own->node, "host"),
+               "this rule takes the place of %.*s for %.*s, so those calls lose their TLS",
+               STR_ARG(object_label(&w->scratch, &wider->meta)), STR_ARG(s.fqdn))
+            ->hint = STR("repeat tls here, or write tls.mode DISABLE");
+        return;
+    }
 }

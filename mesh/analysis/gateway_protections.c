@@ -1,7 +1,8 @@
-/* Protections at gateways that do not hold: refusing routes that no request reaches, and passwords
- * whose backends are open. */
+/* Protections at gateways that do not hold: refusing routes that no request reaches, passwords whose
+ * backends are open, and routes that lead past the restrictions of a site. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/analysis/relations.h"
 #include "mesh/analysis/site_backends.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/gateway_api.h"
@@ -96,8 +97,9 @@ void gateway_protections_check_routes(struct world *w, const struct check *c,
 struct search {
     struct world *w;
     const struct check *c;
-    const struct object *policy;
-    struct map seen; /* hosts of the policy, VirtualServices and destinations */
+    const struct object *policy; /* may be NULL */
+    struct str what;             /* is bypassed at an open backend */
+    struct map seen;             /* hosts of the policy, VirtualServices and destinations */
 };
 
 static bool is_first_visit(struct search *x, const char *kind, struct str key)
@@ -148,8 +150,9 @@ static void check_destinations(struct search *x, const struct http_rule *r, stru
         if (!is_first_visit(x, "destination", key))
             continue;
         for (const struct open_backend *b = site_backends_find_open(x->w, &q); b; b = b->next)
-            UNSAFE(x->c, FIND_WARNING, NULL, "whoever reaches %.*s bypasses the password; %.*s",
-                   STR_ARG(site_backends_place(x->w, b)), STR_ARG(site_backends_remedy(x->w, b)));
+            UNSAFE(x->c, FIND_WARNING, NULL, "whoever reaches %.*s bypasses %.*s; %.*s",
+                   STR_ARG(site_backends_place(x->w, b)), STR_ARG(x->what),
+                   STR_ARG(site_backends_remedy(x->w, b)));
     }
 }
 
@@ -250,12 +253,142 @@ void gateway_protections_check_password(struct world *w, const struct check *c,
                                         const struct object *o)
 {
     const struct authorization_policy *p = o->spec;
-    struct search x = {.w = w, .c = c, .policy = o};
+    struct search x = {.w = w, .c = c, .policy = o, .what = STR("the password")};
 
     if (!p->provider || p->provider->credential_name.n == 0 || !protection_is_in(o) ||
         is_of_site(w, o))
         return;
     for (size_t i = 0; i < p->rules_count; i++)
         check_rule(&x, &p->rules[i]);
+    map_done(&x.seen);
+}
+
+/* ---- further routes for the hosts of a restricted site ---- */
+
+static bool is_restricted_site(struct world *w, const struct object *g)
+{
+    for (enum site_restriction i = 0; g && site_is_gateway(g) && i < SITE_RESTRICTIONS; i++) {
+        if (world_find(w, KIND_AUTHORIZATION_POLICY, g->meta.ns,
+                       site_policy_name(&w->scratch, g->meta.name, i)))
+            return true;
+    }
+    return false;
+}
+
+static bool share_gateway(struct world *w, const struct object *a, const struct object *b)
+{
+    const struct gateway *first = a->spec, *second = b->spec;
+    struct selection s = workloads_select(
+        w, (struct workload_query){.roles = ROLE_OF_GATEWAY, .labels = &first->selector});
+
+    for (const struct known_workload *k; (k = selection_next(&s));) {
+        if (gateway_reaches(a, k->ns) && gateway_reaches(b, k->ns) &&
+            labels_match(&k->labels, &second->selector))
+            return true;
+    }
+    return false;
+}
+
+struct port_mention {
+    uint32_t port;
+    bool has_any, is_named;
+};
+
+static void note_port(void *arg, enum attribute a, struct str value, const struct node *at)
+{
+    struct port_mention *m = arg;
+
+    (void)at;
+    m->has_any |= a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT;
+    m->is_named |=
+        a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT && str_uint_or_zero(value, UINT16_MAX) == m->port;
+}
+
+/* Is a policy that names the host also for this port, or does it exempt the port by name? */
+static bool is_decided(struct world *w, struct str host, uint32_t port)
+{
+    struct related found = {.arena = &w->scratch};
+
+    related_add(&found, w->index, RELATED_HOST, host);
+    for (size_t i = 0; i < found.list.count; i++) {
+        struct port_mention m = {.port = port};
+
+        authorization_each_value(found.list.items[i]->spec, note_port, &m);
+        if (m.is_named || !m.has_any)
+            return true;
+    }
+    return found.list.count == 0;
+}
+
+/* Does the server forward the requests of any client for the host? */
+static bool is_public_for(const struct gateway_server *s, struct str host)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < s->hosts_count; i++)
+        has |= match_host_covers(site_bare_host(s->hosts[i]), host);
+    if (!has || index_family_of(s) == SERVER_TCP)
+        return false;
+    return index_family_of(s) == SERVER_HTTP ? site_server_routes(s, false)
+                                             : s->tls && s->tls->mode == SERVER_TLS_SIMPLE;
+}
+
+static void check_other_ports(struct world *w, const struct check *c, const struct object *other,
+                              struct str host)
+{
+    const struct gateway *g = other->spec;
+    struct related found = {.arena = &w->scratch};
+    struct object_list sites;
+
+    related_add(&found, w->index, RELATED_SITE, host);
+    sites = related_sorted(&found);
+    for (size_t i = 0; i < sites.count; i++) {
+        const struct object_list site = {&sites.items[i], 1, 1};
+
+        if (!is_restricted_site(w, sites.items[i]) || !share_gateway(w, sites.items[i], other))
+            continue;
+        for (size_t k = 0; k < g->servers_count; k++) {
+            const uint32_t port = g->servers[k].port.number;
+
+            if (world_may_search(w, 64 + g->servers[k].hosts_count) &&
+                is_public_for(&g->servers[k], host) && !has_port(w, &site, port) &&
+                !is_decided(w, host, port))
+                UNSAFE(c, FIND_WARNING, NULL,
+                       "port %u of %.*s serves %.*s without the restrictions of that site; write a "
+                       "policy for that host and port, or use another host",
+                       port, STR_ARG(object_label(&w->scratch, &other->meta)), STR_ARG(host));
+        }
+    }
+}
+
+static bool forwards(const struct virtual_service *vs)
+{
+    bool does = false;
+
+    for (size_t i = 0; i < vs->http_count && !does; i++)
+        does = vs->http[i].route_count > 0 || vs->http[i].delegate;
+    return does;
+}
+
+/* sites.c checks the VirtualService of the site itself. */
+void gateway_protections_check_sites(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct virtual_service *vs = o->spec;
+    struct search x = {.w = w, .c = c, .what = STR("the restrictions of its site")};
+
+    for (size_t i = 0; !site_virtual_service(o) && i < vs->gateways_count && forwards(vs); i++) {
+        const struct object *g = find_gateway(w, vs->gateways[i], o->meta.ns);
+
+        if (g && site_is_gateway(g)) {
+            if (is_restricted_site(w, g) &&
+                !(str_eq(g->meta.name, o->meta.name) && str_eq(g->meta.ns, o->meta.ns)))
+                check_backends(&x, o);
+            continue;
+        }
+        for (size_t k = 0; g && k < vs->hosts_count && world_may_search(w, 64); k++) {
+            if (str_has(vs->hosts[k], '.'))
+                check_other_ports(w, c, g, vs->hosts[k]);
+        }
+    }
     map_done(&x.seen);
 }

@@ -212,6 +212,8 @@ bool destination_rules_is_empty(struct world *w, const struct object *rule, stru
 void destination_rules_check(struct world *w, const struct check *c, const struct object *o);
 /* Check only whether STRICT refuses the calls that the rule makes. */
 void destination_rules_check_strict(struct world *w, const struct check *c, const struct object *o);
+/* Report a rule without TLS that takes the place of a wildcard rule with it. */
+void destination_rules_check_wider(struct world *w, const struct check *c, const struct object *o);
 
 /* ---- effects.c ---- */
 
@@ -252,6 +254,8 @@ bool gateways_serves(struct world *w, const struct object *gateway, struct str n
 bool gateways_opens(struct world *w, const struct known_workload *x, uint32_t port);
 void gateway_protections_check_routes(struct world *w, const struct check *c,
                                       const struct object *o);
+void gateway_protections_check_sites(struct world *w, const struct check *c,
+                                     const struct object *o);
 void gateway_protections_check_password(struct world *w, const struct check *c,
                                         const struct object *o);
 bool gateways_has_certificate(struct world *w, struct str ns, struct str name);

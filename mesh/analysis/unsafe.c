@@ -17,6 +17,9 @@ _Static_assert(KIND_COUNT <= 64, "a kind is a bit");
 #define BACKENDS                                                                                   \
     (KIND_BIT(KIND_PEER_AUTHENTICATION) | KIND_BIT(KIND_GATEWAY) |                                 \
      KIND_BIT(KIND_VIRTUAL_SERVICE) | KIND_BIT(KIND_HTTP_ROUTE) | KIND_BIT(KIND_GRPC_ROUTE))
+#define SITES                                                                                      \
+    (KIND_BIT(KIND_PEER_AUTHENTICATION) | KIND_BIT(KIND_GATEWAY) |                                 \
+     KIND_BIT(KIND_AUTHORIZATION_POLICY))
 
 enum input {
     ANY_DOCUMENT, /* it has no nodes */
@@ -50,8 +53,11 @@ static const struct {
     {KIND_VIRTUAL_SERVICE, routes_check_twins, 0, PROTECTING},
     {KIND_VIRTUAL_SERVICE, merged_routes_check, 0, PROTECTING},
     {KIND_VIRTUAL_SERVICE, gateway_protections_check_routes, 0, PROTECTING},
+    {KIND_VIRTUAL_SERVICE, gateway_protections_check_sites, SITES, ANY_DOCUMENT},
     {KIND_VIRTUAL_SERVICE, route_effects_check, 0, WITH_NODES},
     {KIND_DESTINATION_RULE, uncaptured_check, ENTRIES, ANY_DOCUMENT},
+    {KIND_DESTINATION_RULE, destination_rules_check_wider, KIND_BIT(KIND_DESTINATION_RULE),
+     ANY_DOCUMENT},
     {KIND_DESTINATION_RULE, selectors_check, 0, PROTECTING},
     {KIND_DESTINATION_RULE, policy_effects_check, 0, WITH_NODES},
     {KIND_SERVICE_ENTRY, uncaptured_check_entry, OUTBOUND, ANY_DOCUMENT},

@@ -62,21 +62,21 @@ static void check_provider(struct world *w, const struct check *c, const struct 
         w->scope->check_credential(c, &k);
 }
 
-#define CHECKS_MAX 6
+#define CHECKS_MAX 7
 
 static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_GATEWAY] = {gateways_check, sites_check, sites_check_policies, site_coverage_check,
                       gateway_api_check_name},
     [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check, merged_routes_check,
                               uncaptured_check, gateway_protections_check_routes,
-                              gateway_api_check_name},
+                              gateway_protections_check_sites, gateway_api_check_name},
     [KIND_KUBERNETES_GATEWAY] = {gateway_api_check_gateway},
     [KIND_HTTP_ROUTE] = {gateway_api_check_route},
     [KIND_GRPC_ROUTE] = {gateway_api_check_route},
     [KIND_TLS_ROUTE] = {gateway_api_check_route},
     [KIND_TCP_ROUTE] = {gateway_api_check_route},
-    [KIND_DESTINATION_RULE] = {destination_rules_check, selectors_check, policy_effects_check,
-                               uncaptured_check},
+    [KIND_DESTINATION_RULE] = {destination_rules_check, destination_rules_check_wider,
+                               selectors_check, policy_effects_check, uncaptured_check},
     [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, uncaptured_check_entry},
     [KIND_WORKLOAD_ENTRY] = {services_check_workload},
     [KIND_SERVICE] = {selectors_check},

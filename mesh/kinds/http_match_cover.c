@@ -14,7 +14,7 @@
 static bool is_any_path(const struct match_string *m)
 {
     return m->kind == MATCH_ANY || (m->kind == MATCH_PREFIX && (m->text.n == 0 || str_eq(m->text, STR("/")))) ||
-           (m->kind == MATCH_REGEX && str_eq(m->text, STR(".*")));
+           (m->kind == MATCH_REGEX && str_has_word(STR(".* /.* ^.* ^/.* ^.*$ ^/.*$"), m->text));
 }
 
 static bool starts(struct str s, struct str prefix, bool nocase)

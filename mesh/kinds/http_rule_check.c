@@ -236,7 +236,8 @@ static void check_operations(const struct check *c, const struct header_operatio
         const struct node *at = check_element(o->node, "remove", i);
         struct err err;
 
-        if (is_request && o->remove[i].n && o->remove[i].p[0] != ':' && common_check_token(o->remove[i], &err))
+        if (is_request && o->remove[i].n && o->remove[i].p[0] != ':' &&
+            (common_check_token(o->remove[i], &err) || str_has(o->remove[i], '*')))
             UNSAFE(c, FIND_WARNING, at, "\"%.*s\" is not the name of a header, so a client's header is not removed",
                    STR_ARG(o->remove[i]));
         else

@@ -127,6 +127,11 @@ static void check_literals(const struct check *c, const struct http_rule_match *
     if (is_literal_host && (str_has(m->authority.text, '/') || str_has(m->authority.text, '*')))
         UNSAFE_IF(refuses, c, FIND_NEVER_MATCHES, check_member(m->node, "authority"),
                   "\"%.*s\" never matches (an authority has no scheme, path or wildcard)", STR_ARG(m->authority.text));
+    if (refuses && m->uri.kind == MATCH_REGEX && str_starts(m->uri.text, STR("^")) &&
+        !str_has(STR("$*+?)]}"), m->uri.text.p[m->uri.text.n - 1]))
+        UNSAFE(c, FIND_NEVER_MATCHES, check_member(m->node, "uri"),
+               "\"%.*s\" must match the whole path, so longer paths are not refused", STR_ARG(m->uri.text))
+            ->hint = STR("end it with .* for those too, or else with $");
     if (is_literal_uri && m->uri.text.n > 1 && str_has(m->uri.text, '*'))
         UNSAFE_IF(refuses, c, FIND_NEVER_MATCHES, check_member(m->node, "uri"),
                   "'*' is no wildcard in \"%.*s\"", STR_ARG(m->uri.text))

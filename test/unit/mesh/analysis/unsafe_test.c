@@ -56,7 +56,7 @@
     POLICY(AT_GATEWAY ", action: CUSTOM, provider: {credentialName: u}, rules: [{" rule "}]")
 #define HOSTS(list) "to: [{operation: {hosts: [" list "]}}]"
 #define CLOSED_WEB  PEER("w", FOR("web") ", " MODE("STRICT"))
-#define SITE        EDGE AT_EDGE("a.test", "host: web")
+#define SERVED      EDGE AT_EDGE("a.test", "host: web")
 
 #define MESH(spec)                                                                                 \
     IN("mesh.istio.io/v1alpha1", "MeshConfig", "name: default, namespace: istio-system",           \
@@ -77,6 +77,20 @@
 #define REDIRECT_B                                                                                 \
     HTTP("s", "hosts: [a.test, b.test], gateways: [s]",                                            \
          "{match: [{authority: {exact: b.test}}], redirect: {authority: a.test}}, {" TO_WEB "}")
+#define RESTRICTED                                                                                 \
+    IN("networking.istio.io/v1", "Gateway", SHOP("g") ", labels: {weft/site: a.test}",             \
+       "{selector: {istio: edge}, servers: [{port: {number: 80, name: p, protocol: HTTP}, hosts: " \
+       "[a.test]}]}")                                                                              \
+    AT_PORTS("g-allow", "80")
+#define AT_PORTS(name, port)                                                                       \
+    SEC("AuthorizationPolicy", SHOP(name),                                                         \
+        "{" AT_GATEWAY                                                                             \
+        ", action: DENY, rules: [{to: [{operation: {hosts: [a.test], ports: ['" port "']}}]}]}")
+#define INNER                                                                                      \
+    NET("Gateway", "m",                                                                            \
+        "{selector: {istio: edge}, servers: [{port: {number: 81, name: p, protocol: HTTP}, "       \
+        "hosts: ['*']}]}")
+#define AT_M ROUTE("r", "hosts: [a.test], gateways: [m]", "host: web")
 
 /* `stored` is older. `harmless` is similar to `unsafe`, and is accepted. */
 static const struct row {
@@ -187,11 +201,22 @@ static const struct row {
      ALLOW(WHEN("request.headers[\"a\"]", "1"))},
     {FIND_NEVER_MATCHES, "", DENY(WHEN("request.headers[:path]", "a")),
      DENY(WHEN("request.headers[:path]", "/a"))},
-    {FIND_WARNING, SITE, PASSWORD(HOSTS("a.test")), PASSWORD(HOSTS("a.test")) CLOSED_WEB},
-    {FIND_WARNING, SITE, PASSWORD(""), PASSWORD(HOSTS("b.test"))},
-    {FIND_WARNING, SITE, PASSWORD(HOSTS("'*.test'")), EDGE_DENY(HOSTS("a.test"))},
+    {FIND_WARNING, SERVED, PASSWORD(HOSTS("a.test")), PASSWORD(HOSTS("a.test")) CLOSED_WEB},
+    {FIND_WARNING, SERVED, PASSWORD(""), PASSWORD(HOSTS("b.test"))},
+    {FIND_WARNING, SERVED, PASSWORD(HOSTS("'*.test'")), EDGE_DENY(HOSTS("a.test"))},
     {FIND_WARNING, EDGE AT_EDGE("'*'", "host: web"), PASSWORD(HOSTS("'a.test:80'")),
      CLOSED_WEB PASSWORD("")},
+    {FIND_WARNING, RESTRICTED, ROUTE("r", AT_G, "host: web"),
+     ROUTE("r", AT_G, "host: web") CLOSED_WEB},
+    {FIND_WARNING, RESTRICTED INNER, AT_M, AT_M AT_PORTS("own", "81")},
+    {FIND_NO_EFFECT, API("HTTP") TLS_TO("*.test", "SIMPLE"),
+     TRAFFIC("e", "loadBalancer: {simple: RANDOM}"), TRAFFIC("e", "tls: {mode: DISABLE}")},
+    {FIND_WARNING, "", WEB("{headers: {request: {remove: ['x-auth-*']}}, " TO_WEB "}"),
+     WEB("{" TO_WEB "}")},
+    {FIND_NEVER_MATCHES, "", WEB("{match: [{uri: {regex: ^/admin}}], " FORBID "}"),
+     WEB("{match: [{uri: {regex: ^/admin.*}}], " FORBID "}")},
+    {FIND_UNREACHABLE, "", WEB("{match: [{uri: {regex: /.*}}], " TO_WEB "}, {" ADMIN FORBID "}"),
+     WEB("{match: [{uri: {regex: /a.*}}], " TO_WEB "}, {" ADMIN FORBID "}")},
     {FIND_WARNING, "", LUA(FOR("web"), "local " GUARD), LUA(FOR("web"), "x = 1")},
     {FIND_NO_AUTHENTICATION, "", DENY(CLAIMS("values")), DENY(CLAIMS("values")) TOKENS(FOR("web"))},
     {FIND_NO_AUTHENTICATION, "", ALLOW(CLAIMS("notValues")), DENY(CLAIMS("notValues"))},
@@ -458,7 +483,7 @@ TEST(a_change_that_makes_another_document_unsafe_is_refused)
         {FIND_ANY_ADDRESS, "", ENTRY("e", "TCP", "resolution: NONE"), CLOSED},
         {FIND_SELECTOR_CONFLICT, PEER("z", MODE("STRICT")), PEER("p", MODE("STRICT")),
          PEER("z", MODE("PERMISSIVE"))},
-        {FIND_WARNING, CLOSED_WEB, SITE PASSWORD(""), NULL},
+        {FIND_WARNING, CLOSED_WEB, SERVED PASSWORD(""), NULL},
         {FIND_WARNING, EDGE, PASSWORD(""), AT_EDGE("a.test", "host: web")},
     };
 
