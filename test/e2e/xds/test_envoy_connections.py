@@ -105,6 +105,8 @@ def echoes(connection):
 
 def for_envoys(kind, name, spec):
     workloads = {"api": {"app": "api"}, "db": {"app": "db"}, "edge": {"istio": "ingressgateway"}}
+    if kind in ("RateLimit", "RequestAuthentication"):
+        del workloads["db"]  # it has only a TCP port
     return "".join(
         document(kind, f"{name}-{w}", {"selector": {"matchLabels": x}, **spec}) for w, x in workloads.items()
     )
