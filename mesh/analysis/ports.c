@@ -1,6 +1,7 @@
 #include "mesh/analysis/ports.h"
 
 #include "mesh/catalog/catalog.h"
+#include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/sidecar.h"
 #include "mesh/schema/container_port.h"
@@ -189,13 +190,36 @@ void ports_report(struct world *w, const struct check *c, const struct object *o
         x->hint = STR("write a port of a Gateway, to which clients connect, such as 80 or 443");
 }
 
+static void note_token(void *arg, enum attribute a, struct str value, const struct node *at)
+{
+    (void)value, (void)at;
+    *(bool *)arg |= attribute_scope(a) == SCOPE_TOKEN;
+}
+
+/* A policy on tokens refuses TCP connections, and admits the requests that a gateway routes. */
+static bool has_token_policy(struct world *w, const struct object *o)
+{
+    struct multimap_list list = world_of_kind(w, KIND_AUTHORIZATION_POLICY);
+    const struct known_workload *k = workloads_first(w, selectors_query(w, o));
+    bool has = false;
+
+    for (const struct object *p; k && !has && (p = pop_last(&list));) {
+        if (!world_may_search(w, 1))
+            return true;
+        if ((str_eq(p->meta.ns, k->ns) || str_eq(p->meta.ns, w->root_namespace)) &&
+            labels_match(&k->labels, &index_selector_of(p)->labels))
+            authorization_each_value(p->spec, note_token, &has);
+    }
+    return has;
+}
+
 void ports_check_http(struct world *w, const struct check *c, const struct object *o)
 {
     const struct port_survey s =
         ports_is_aimed(o) ? ports_survey(w, o, 0) : (struct port_survey){0};
 
-    if (ports_lack_http(&s))
+    if (ports_lack_http(&s) && (o->meta.kind->id == KIND_RATE_LIMIT || !has_token_policy(w, o)))
         UNSAFE(c, FIND_WORKLOAD_PORT, NULL,
-               "the selected workloads have only TCP ports, so this sees no request to them")
+               "the selected workloads have only TCP ports, so this sees no direct call to them")
             ->hint = STR("set protocol = http in the service's file in services.d");
 }

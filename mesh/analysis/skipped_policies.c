@@ -165,6 +165,15 @@ void skipped_policies_check(struct world *w, struct findings *f)
         const struct str kind = node_text(d->root, "kind");
         struct losers l = {.world = w};
 
+        /* weft has all kinds of that group. */
+        if (!d->is_named &&
+            str_starts(node_text(d->root, "apiVersion"), STR("security.istio.io/"))) {
+            object_report(f, &d->meta, NULL, FIND_POLICY_SKIPPED, SEVERITY_UNSAFE,
+                          "security.istio.io has no kind %.*s, so %.*s protects nothing",
+                          STR_ARG(kind), STR_ARG(d->meta.name))
+                ->hint = STR("correct the kind");
+            continue;
+        }
         find_losers(&l, d);
         if (l.seen.count > 0)
             object_report(f, &d->meta, NULL, FIND_POLICY_SKIPPED,

@@ -94,12 +94,26 @@ static bool is_open(struct world *w, struct str fqdn, const struct named *n)
            has_sidecar_with(w, world_of_kind(w, KIND_SIDECAR), OUTBOUND_ALLOW_ANY);
 }
 
-static bool encrypts(const struct destination_rule *r)
+/* Calls by a short name of a service, such as web.shop or web.mesh, have mutual TLS anyway. */
+static bool is_short_name(struct world *w, struct str host, struct str ns)
+{
+    struct str name;
+
+    host.n -= str_ends(host, STR(".mesh")) ? STR(".mesh").n : 0;
+    if (str_cut(&host, '.', &name))
+        ns = host;
+    else
+        name = host;
+    return !str_has(ns, '.') && services_is_registered(w, world_fqdn(w, name, ns), ns);
+}
+
+static bool encrypts(struct world *w, const struct destination_rule *r, struct str ns)
 {
     const struct client_tls *t = r->traffic_policy ? r->traffic_policy->tls : NULL;
 
     return protection_policy_encrypts(r->traffic_policy) ||
-           (t && t->mode == CLIENT_TLS_ISTIO_MUTUAL && !str_has(r->host, '*'));
+           (t && t->mode == CLIENT_TLS_ISTIO_MUTUAL && !str_has(r->host, '*') &&
+            !is_short_name(w, r->host, ns));
 }
 
 /* routes.c reports a name without a dot. TLS and TCP rules apply below a wildcard entry. */
@@ -146,9 +160,10 @@ static void check_rule(struct world *w, const struct check *c, const struct dest
         hint = arena_printf(c->f->arena,
                             "add a ServiceEntry with this host, or write the rule for %.*s",
                             STR_ARG(n.wider));
-    else if (hint.n == 0 && (encrypts(r) || str_has(fqdn, '*')) && !str_contains(fqdn, ".svc."))
+    else if (hint.n == 0 && (encrypts(w, r, c->m->ns) || str_has(fqdn, '*')) &&
+             !str_contains(fqdn, ".svc."))
         hint = STR("add a ServiceEntry with this host");
-    UNSAFE_IF(encrypts(r) && is_open(w, fqdn, &n), c, FIND_UNKNOWN_HOST, at,
+    UNSAFE_IF(encrypts(w, r, c->m->ns) && is_open(w, fqdn, &n), c, FIND_UNKNOWN_HOST, at,
               "no service is known as %.*s: the rule has no effect until there is one",
               STR_ARG(fqdn))
         ->hint = hint;

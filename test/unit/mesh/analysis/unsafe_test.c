@@ -217,6 +217,11 @@ static const struct row {
      WEB("{match: [{uri: {regex: ^/admin.*}}], " FORBID "}")},
     {FIND_UNREACHABLE, "", WEB("{match: [{uri: {regex: /.*}}], " TO_WEB "}, {" ADMIN FORBID "}"),
      WEB("{match: [{uri: {regex: /a.*}}], " TO_WEB "}, {" ADMIN FORBID "}")},
+    {FIND_WORKLOAD_PORT, "", TOKENS(FOR("queue")),
+     TOKENS(FOR("queue"))
+         POLICY(FOR("queue") ", rules: [{from: [{source: {requestPrincipals: ['*']}}]}]")},
+    {FIND_UNKNOWN_HOST, "", TLS_TO("web.test", "ISTIO_MUTUAL"), TLS_TO("web.shop", "ISTIO_MUTUAL")},
+    {FIND_UNKNOWN_HOST, "", TLS_TO("wbe.mesh", "ISTIO_MUTUAL"), TLS_TO("web.mesh", "ISTIO_MUTUAL")},
     {FIND_WARNING, "", LUA(FOR("web"), "local " GUARD), LUA(FOR("web"), "x = 1")},
     {FIND_NO_AUTHENTICATION, "", DENY(CLAIMS("values")), DENY(CLAIMS("values")) TOKENS(FOR("web"))},
     {FIND_NO_AUTHENTICATION, "", ALLOW(CLAIMS("notValues")), DENY(CLAIMS("notValues"))},
@@ -540,6 +545,8 @@ TEST(a_skipped_policy_is_refused_unless_its_kind_is_named)
         CHECK_INT(send_change(&s, skips[i].text, by_name, skips[i].loser), 0);
         CHECK_INT(send_change(&s, skips[i].text, deletion, NULL), 0);
     }
+    CHECK_INT(send_change(&s, SEC("PeerAuthenticaton", SHOP("p"), "{}"), all, "has no kind"),
+              FIND_POLICY_SKIPPED);
     stop(&s);
 }
 
