@@ -59,7 +59,9 @@ static void make_http_check(const struct authorizer *a, const struct stream_info
             is_first(h, i))
             http_add(head, name, http_list(h, name, true, s->arena));
     }
-    for (size_t i = 0; s->withheld && i < s->withheld->count; i++) {
+    /* An extension has not seen these, and may be there to keep them from the authorizer. */
+    for (size_t i = 0; s->withheld && s->listener->extension_count == 0 && i < s->withheld->count;
+         i++) {
         const struct http_field *f = &s->withheld->fields[i];
 
         if (has_name(&a->request_headers, f->name) && http_count(h, f->name) == 0)

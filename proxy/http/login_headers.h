@@ -5,7 +5,8 @@
  * values out of every request, whatever its host and path, with '-' or '_' in their names.
  *
  * Flow:      exchange_request.c removes them before any rule sees the request. An authorizer that
- *            lists one in includeRequestHeadersInCheck still gets the client's value.
+ *            lists one in includeRequestHeadersInCheck still gets the client's value, unless the
+ *            listener has extensions.
  * Threads:   any.
  */
 #pragma once

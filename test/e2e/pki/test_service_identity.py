@@ -336,7 +336,7 @@ def test_a_person_who_leaves_at_once_is_not_the_service(m, lone):
 
 
 def test_only_default_caller_gives_people_the_identity(lone):
-    assert lone.service("second", 8001).weft("agent", "reload").returncode == 0
+    assert lone.service(f"second-{lone.name}", 8001).weft("agent", "reload").returncode == 0
     assert (lone.config / "identity.ini").exists()
     assert [calls_as(lone, user) for user in (0, PERSON)] == ["lone", "host"]
     assert lone.service("lone", 8000, protocol="tcp", default_caller="true").weft("agent", "reload").returncode == 0
