@@ -41,7 +41,7 @@ members() { # GROUP
         echo etcd-client etcd-server libjavascriptcoregtk-4.1-0 sslscan
         echo libssl-dev strace libclang-rt-dev clang-tidy clang-tools clang-format-19 black flake8 mypy
         echo openapi-specification python3-jsonschema
-        echo dbus git jq lintian mandoc mmdebstrap systemd systemd-container systemd-sysv
+        echo dbus git jq lintian mandoc mmdebstrap rpm systemd systemd-container systemd-sysv
         echo chromium fonts-inter haproxy keepalived knot knot-dnsutils pebble prometheus python3-grpcio serf
         echo lexicon tinyproxy-bin varnish wireguard-go wireguard-tools
         echo default-jdk-headless maven python3-pip

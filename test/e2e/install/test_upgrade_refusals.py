@@ -149,8 +149,6 @@ def test_upgrade_check_names_what_a_step_may_concern(monkeypatch):
 
 
 def test_the_rpm_begins_with_the_script(tmp_path):
-    if not shutil.which("rpmspec"):
-        pytest.skip("rpm is missing")
     names = "weft_version", "weft_release", "weft_license", "weft_tls", "weft_default_tls"
     macros = [f"-Dbefore_upgrade {SCRIPT}", *(f"-D{name} 1" for name in names)]
     argv = ["rpmspec", *macros, "--query", "--queryformat", "%{PREIN}", ROOT / "systemd/dist/weft.spec"]
