@@ -162,7 +162,8 @@ void change_print(const struct node *answer)
     else
         printf("%srevision %.*s\n", change_count(answer) ? "" : "nothing changed, ",
                STR_ARG(revision));
-    secure_print_refused(answer);
+    if (!node_get(answer, STR("held")))
+        secure_print_refused(answer);
     if (!is_dry && node_get(answer, STR("confirmBy")))
         printf("it is undone at %.*s unless you run: weft confirm %.*s\n",
                STR_ARG(node_text(answer, "confirmBy")), STR_ARG(revision));

@@ -174,11 +174,15 @@ static int send_document(const struct args *a, const struct secure_target *t, st
                         str_from(args_text(a, "message", "weft secure")), document);
     if (code < 0 && is_json) {
         printf("%.*s\n", STR_ARG(buf_str(&c.body)));
-        code = is_check && secure_has_findings(c.root) ? EXIT_FINDINGS : EXIT_DONE;
     } else if (code < 0) {
         change_print_warnings(c.root);
-        code = is_check ? print_check(c.root, t) : print_stored(c.root, t, args_has(a, "wait"));
     }
+    if (code < 0)
+        code = change_check_hold(a, c.root);
+    if (code < 0 && is_json)
+        code = is_check && secure_has_findings(c.root) ? EXIT_FINDINGS : EXIT_DONE;
+    else if (code < 0)
+        code = is_check ? print_check(c.root, t) : print_stored(c.root, t, args_has(a, "wait"));
     if (t->is_mesh && c.status == 403)
         fprintf(stderr, "weft: without a service or --namespace, weft secure concerns the whole "
                         "mesh; an editor names its namespace\n");

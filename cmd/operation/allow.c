@@ -181,7 +181,7 @@ static int check_other_callers(struct allow *x, const struct node *preview)
 {
     const size_t refused = count_refused_calls(preview);
 
-    if (x->removes)
+    if (x->removes && !node_get(x->service, STR("held")))
         allow_warn_of_use(x);
     if (!is_first_policy(x))
         return -1;
@@ -370,8 +370,10 @@ static int report_no_change(const struct allow *x)
 {
     struct arena *a = &x->call->arena;
     struct node *result = node_new(a, NODE_MAP);
-    const int code = x->removes && !args_has(x->args, "confirm") ? check_confirmed(x) : -1;
+    int code = change_check_hold(x->args, x->service);
 
+    if (code < 0 && x->removes && !args_has(x->args, "confirm"))
+        code = check_confirmed(x);
     if (code >= 0)
         return code;
     node_set(result, STR("revision"), node_number(a, (int64_t)node_uint(x->service, "revision")));

@@ -86,6 +86,9 @@ int order_send(struct order *o, order_show_fn *show)
     if (code >= 0)
         return code;
     show(o);
+    code = change_check_hold(a, o->call.root);
+    if (code >= 0)
+        return code;
     if (!o->wait_ms)
         return EXIT_DONE;
     return (o->is_of_part ? change_wait_for_part : change_wait)(a, o->call.root, o->wait_ms,

@@ -37,6 +37,16 @@ size_t change_count(const struct node *answer)
     return count;
 }
 
+int change_check_hold(const struct args *a, const struct node *answer)
+{
+    const struct str cause = node_text(answer, "held");
+
+    if (cause.n == 0)
+        return -1;
+    return tell_error(a, EXIT_REFUSED, "revision %.*s is stored, but reaches no host yet: %.*s",
+                      STR_ARG(node_text(answer, "revision")), STR_ARG(cause));
+}
+
 static bool has_reached(const struct node *host, const char *member, int64_t revision)
 {
     int64_t ignored;

@@ -11,4 +11,7 @@ int change_wait(const struct args *a, const struct node *answer, int64_t timeout
 int change_wait_for_part(const struct args *a, const struct node *answer, int64_t timeout_ms,
                          bool is_quiet);
 
+/* Fails if the response says that the server holds back its rules. Returns -1, or an exit code. */
+int change_check_hold(const struct args *a, const struct node *answer);
+
 size_t change_count(const struct node *answer); /* of the results that change a document */

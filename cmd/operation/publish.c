@@ -416,6 +416,9 @@ static int change_site(struct publication *p)
         return EXIT_DONE;
     if (!str_int(node_text(p->call.root, "revision"), 0, INT64_MAX, &p->change.revision))
         return EXIT_UNREACHABLE;
+    code = change_check_hold(p->args, p->call.root);
+    if (code >= 0)
+        return code;
     publish_tell_secured(p->args, &p->plan);
     if (waits(p))
         return await_site(p);
@@ -483,8 +486,10 @@ static int remove_site(struct publication *p)
     if (code < 0)
         code = call_ask(&p->call, "DELETE", buf_str(&path), "application/json", "application/json",
                         STR_NONE);
-    if (code < 0)
+    if (code < 0) {
         p->front->show_change(&p->call, NULL);
+        code = change_check_hold(p->args, p->call.root);
+    }
     if (code < 0 && args_has(p->args, "timeout"))
         code = change_wait(p->args, p->call.root, p->end_ms - screen_now_ms(), true);
     buf_done(&path);

@@ -76,8 +76,12 @@ static const char *min_health(enum service_id s)
 
 static void submit(bool is_wanted, const char *documents, const char *flags)
 {
+    struct command_result r;
+
     mesh_write(CONTROL, "change.yaml", documents);
-    mesh_require(CONTROL, text("weft %s -f change.yaml%s", is_wanted ? "apply" : "delete", flags));
+    r = mesh_run(CONTROL, text("weft %s -f change.yaml%s", is_wanted ? "apply" : "delete", flags));
+    if (r.exit_code && !(model.is_behind && strstr(r.output, "reaches no host yet")))
+        report_finding("command-fails", "%s", r.output);
 }
 
 static void submit_if(unsigned had, unsigned has, const char *documents)

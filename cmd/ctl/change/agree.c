@@ -28,6 +28,8 @@ static void print_answer(const struct node *answer, bool is_dry_run)
     print_list(answer, "openings", is_dry_run ? "would open:" : "opens:");
     if (node_is_true(answer, "incomplete"))
         output_text("there are more than are listed\n");
+    if (node_text(answer, "loss").n)
+        output_text("%.*s\n", STR_ARG(node_text(answer, "loss")));
     print_list(answer, "uncomparedHosts", "not compared, so more may open on:");
     output_text("%s the server's revision %.*s\n",
                 is_dry_run ? "dry run: all hosts would get" : "all hosts get",

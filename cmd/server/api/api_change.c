@@ -20,6 +20,7 @@
 #include "cmd/server/change/registered.h"
 #include "cmd/server/explain/impact.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/session/hold.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/mem.h"
@@ -141,6 +142,8 @@ static void answer_done(struct change_request *q)
                          "own copy: see weft status\""));
     else if (undo_ms && revision == revision_unconfirmed(c->server->revisions))
         json_time(w, "confirmBy", undo_ms);
+    if (!q->job.change.dry_run)
+        hold_write_cause(c->server, w);
     if (q->job.result.opens_access)
         json_bool(w, "opensAccess", true);
     json_array(w, "results");

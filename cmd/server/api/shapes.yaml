@@ -86,6 +86,7 @@ Change:
   revision: integer
   dryRun: boolean
   confirmBy?: time
+  held?: string. Why no host gets the revision yet, after a restore.
   opensAccess?: boolean. The rollback needs `openAccess`; `warnings` say why.
   results: DocumentResult[]
   warnings?: Finding[]
@@ -364,6 +365,7 @@ POST /v1/agree:
     changes: string[]
     openings: string[]
     incomplete: boolean
+    loss?: string. How many revisions the server lacks. The lists have only the documents that agents use.
 POST /v1/gossip/enable:
   200: Zone
 POST /v1/gossip/disable:
@@ -433,6 +435,7 @@ GET /v1/services/{ns}/{name}:
         defaultCaller? gateway?: boolean
         mtls?: (PERMISSIVE|STRICT|DISABLE)
     hasAllowPolicy: boolean
+    held?: string. Why hosts may not have these documents, after a restore.
     documents:
       - kind namespace name: string
         reach?: (own|shared|part)

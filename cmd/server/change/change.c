@@ -150,6 +150,11 @@ static enum change_outcome compare(struct change *x)
         (void)err_set(err, ERR_CONFLICT, "it no longer awaits confirmation");
         return CHANGE_FAILED;
     }
+    if (from > revision_current(r)) {
+        (void)err_set(err, ERR_MISSING, "there is no revision %lld; weft history lists them",
+                      (long long)from);
+        return CHANGE_FAILED;
+    }
     if ((x->next++ == 0 &&
          revision_compare_begin(r, from, x->restore, x->arena, &x->comparison, err)) ||
         revision_compare_step(r, &x->comparison, &is_done, err))
@@ -229,10 +234,10 @@ static void check_set(struct server_state *s, struct change *x)
     review_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);
     renewal_warn_of_lost_names(x);
     old_agents_warn(x);
-    if (hold_is_on(s))
+    if (x->dry_run && hold_is_on(s))
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
                      "no host gets this while the server may be behind its hosts")
-            ->hint = STR("weft status says what is missing");
+            ->hint = STR("see weft status");
 }
 
 /* The objects of the change are complete after this step. */

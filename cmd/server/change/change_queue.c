@@ -1,11 +1,13 @@
 #include "cmd/server/change/change_queue.h"
 
+#include "cmd/server/session/hold.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "store/store.h"
 
 #define UNDO_RETRY_MS 5000
+#define HOLD_POLL_MS  100
 
 enum { NOTE_STEP = 1, NOTE_UNDO = 2, NOTE_HEAD = 4 };
 
@@ -98,7 +100,13 @@ int change_queue_confirm(struct change_queue *q, int64_t revision, const struct 
                        "weft history",
                        (long long)revision);
     audit.revision_before = audit.revision = revision;
-    return unconfirmed ? revision_confirm(r, &audit, err) : 0;
+    if (!unconfirmed)
+        return 0;
+    if (revision_confirm(r, &audit, err))
+        return -1;
+    return hold_note_confirmation(q->to.server, err)
+               ? err_wrap(err, "the revision is confirmed, but the hosts were not told")
+               : 0;
 }
 
 static void on_undo_row(void *arg, const struct store_event *events, size_t count, int64_t seq)
@@ -118,6 +126,11 @@ static void step(struct change_queue *q)
 
     if (job ? change_is_waiting(&job->change) : list_is_empty(&q->waiting))
         return;
+    /* The reports that decide whether hosts get the change are about to come. */
+    if (!job && hold_is_on(q->to.server) && hold_is_starting(q->to.server)) {
+        timer_in(&q->step_timer, HOLD_POLL_MS);
+        return;
+    }
     if (!job) {
         job = q->current = CONTAINER(q->waiting.next, struct change_job, link);
         list_remove(&job->link);
@@ -127,6 +140,7 @@ static void step(struct change_queue *q)
     if (outcome != CHANGE_GOING) {
         change_end(&job->change);
         q->current = NULL;
+        hold_note_change(q->to.server);
         follow_head(q); /* `done` of the undoing looks at the result */
         job->done(job, outcome);
     }
@@ -144,8 +158,12 @@ static void run(struct task *t, unsigned notes)
     struct change_queue *q = CONTAINER(t, struct change_queue, task);
 
     follow_head(q);
-    if ((notes & NOTE_UNDO) && q->timed_revision && !q->is_undoing)
-        begin_undo(q);
+    if ((notes & NOTE_UNDO) && q->timed_revision && !q->is_undoing) {
+        if (hold_is_possible(q->to.server)) /* a confirmation may have been lost */
+            timer_in(&q->undo_timer, HOLD_POLL_MS);
+        else
+            begin_undo(q);
+    }
     step(q);
 }
 

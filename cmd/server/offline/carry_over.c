@@ -119,6 +119,8 @@ int carry_over(const struct carry_over_paths *paths, bool has_authority, struct 
         read_root(old, paths->ca_dir, &out->root);
     are_known = is_same_mesh(s, old) && lost_revisions_are_known(s, old);
     rc = ledger_carry_over(s, old, &audit, &out->ledger, err);
+    if (rc == 0 && are_known)
+        rc = lost_revisions_keep_confirmation(s, old, audit.now_ms, a, err);
     if (rc == 0)
         rc = later_documents_keep(s, old, audit.now_ms, a, &out->documents, err);
     if (rc == 0)

@@ -5,6 +5,7 @@
 #include "store/records/absence.h"
 #include "store/records/envoy_rows.h"
 #include "store/records/hold_rows.h"
+#include "store/records/ledger.h"
 #include "store/records/registry.h"
 #include "store/records/revision.h"
 
@@ -82,6 +83,31 @@ bool lost_revisions_are_known(struct store *restored, struct store *before)
     revision_close(theirs);
     revision_close(own);
     return are_known;
+}
+
+/* If it was undone instead, the restore lists what it may open, like any other difference. */
+int lost_revisions_keep_confirmation(struct store *restored, struct store *before, int64_t now_ms,
+                                     struct arena *a, struct err *err)
+{
+    struct revisions *own = revision_open(restored, err),
+                     *theirs = own ? revision_open(before, err) : NULL;
+    const int64_t revision = theirs ? revision_unconfirmed(own) : 0;
+    const struct ledger_audit audit = {.now_ms = now_ms,
+                                       .actor = STR("restore"),
+                                       .source = STR("local"),
+                                       .action = STR("confirm"),
+                                       .object =
+                                           arena_printf(a, "revision %lld", (long long)revision),
+                                       .message = STR("its wait ended after the backup was made"),
+                                       .revision_before = revision,
+                                       .revision = revision};
+    int rc = theirs ? 0 : -1;
+
+    if (revision && revision != revision_unconfirmed(theirs))
+        rc = revision_confirm(own, &audit, err);
+    revision_close(theirs);
+    revision_close(own);
+    return rc;
 }
 
 /* A stamp that was made after the last agreement has the time of that. */

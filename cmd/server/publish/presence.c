@@ -90,7 +90,7 @@ bool presence_is_reconnecting(const struct presences *p, struct str host_id)
 {
     const struct presence_member *m = map_get(&p->judge.members, host_id);
 
-    return m && m->is_unseen && presence_of(p, host_id) == PRESENCE_IN_USE &&
+    return m && m->is_unseen && m->before_ms == 0 && presence_of(p, host_id) == PRESENCE_IN_USE &&
            loop_now_ms(p->server->loop) - m->unseen_ms < RECONNECT_MS;
 }
 

@@ -9,8 +9,9 @@
 #include "store/records/registry.h"
 
 #define START_MS     20000 /* grace after a start of a single server: agents reconnect within 13 s */
-#define CHECK_MIN_MS 100   /* between two checks */
-#define RECOUNT_MS   1000  /* after a host has returned, while clocks are stopped */
+#define GONE_MS      1000 /* without a session at a stop, after which no start waits for the host */
+#define CHECK_MIN_MS 100  /* between two checks */
+#define RECOUNT_MS   1000 /* after a host has returned, while clocks are stopped */
 /* Verdicts within this time share their commits. A single server publishes before it stores. */
 #define SAVE_SHARED_MS 10
 #define SAVE_ALONE_MS  1000
@@ -61,11 +62,18 @@ void judge_check_row(struct presences *p, struct str host_id)
         judge_save_soon(p, host_id);
 }
 
-static struct absence_row row_of(const struct presences *p, struct str host_id)
+/* Has the host lost its session with a single server, although it is still in use? */
+static bool has_just_gone(const struct presences *p, const struct presence_member *m)
+{
+    return !store_is_shared(p->server->store) && !m->is_new && (!m->is_unseen || m->before_ms) &&
+           judge_away_ms(p, m) >= GONE_MS;
+}
+
+static struct absence_row row_of(const struct presences *p, struct str host_id, bool is_full)
 {
     const struct presence_member *m = map_get(&p->judge.members, host_id);
 
-    if (!m || m->state == PRESENCE_IN_USE)
+    if (!m || (m->state == PRESENCE_IN_USE && !(is_full && has_just_gone(p, m))))
         return (struct absence_row){.host = host_id, .is_over = true};
     return (struct absence_row){.host = host_id,
                                 .away_ms = judge_away_ms(p, m),
@@ -78,7 +86,7 @@ static struct absence_row row_of(const struct presences *p, struct str host_id)
                                 .is_withdrawn = m->state >= PRESENCE_WITHDRAWN};
 }
 
-static int write_rows(struct presences *p, const struct map *hosts, struct err *err)
+static int write_rows(struct presences *p, const struct map *hosts, bool is_full, struct err *err)
 {
     const struct map_entry *e;
     struct absence_row *rows;
@@ -89,7 +97,7 @@ static int write_rows(struct presences *p, const struct map *hosts, struct err *
     arena_init(&a);
     rows = ARENA_ARRAY(&a, hosts->count + 1, struct absence_row);
     for (size_t i = 0; (e = map_each(hosts, &i));)
-        rows[count++] = row_of(p, arena_str(&a, e->key));
+        rows[count++] = row_of(p, arena_str(&a, e->key), is_full);
     rc = absence_write(p->server->store, rows, count, err);
     arena_done(&a);
     return rc;
@@ -139,7 +147,7 @@ static void begin_save(struct store_wait *turn, bool has_turn)
     (void)has_turn; /* always */
     take_unsaved(j, SAVE_ROWS);
     store_defer_begin(store);
-    if (write_rows(p, &j->saving, &err))
+    if (write_rows(p, &j->saving, false, &err))
         end_save(&j->receipt, &err);
     else if (store_confirm(store, &j->receipt, end_save))
         end_save(&j->receipt, NULL);
@@ -176,7 +184,11 @@ void presence_save(struct presences *p)
     take_unsaved(j, SIZE_MAX);
     for (size_t i = 0; (e = map_each(&p->verdicts, &i));)
         map_put(&j->saving, e->key, j);
-    end_save(&j->receipt, write_rows(p, &j->saving, &err) ? &err : NULL);
+    for (size_t i = 0; (e = map_each(&j->members, &i));) {
+        if (has_just_gone(p, e->value))
+            map_put(&j->saving, e->key, j);
+    }
+    end_save(&j->receipt, write_rows(p, &j->saving, true, &err) ? &err : NULL);
 }
 
 /* ---- timeouts ---- */

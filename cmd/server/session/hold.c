@@ -1,4 +1,6 @@
 /* The state of the hold, which follows the rows, and the writer's changes of those. */
+#include <stdio.h>
+
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/bounded.h"
@@ -32,6 +34,20 @@ const char *hold_refusal(const struct server_state *s)
 {
     return hold_of(s)->is_behind ? "the server is behind its hosts, and holds back its rules"
                                  : NULL;
+}
+
+static bool has_unread_report(const struct hold *h)
+{
+    const struct session *x = h->server->sessions->first;
+
+    while (x && !x->report.is_unstored)
+        x = x->next;
+    return x || h->timer.at_ms;
+}
+
+bool hold_is_possible(const struct server_state *s)
+{
+    return hold_is_on(s) || hold_is_starting(s) || has_unread_report(hold_of(s));
 }
 
 static bool has_same_documents(const struct hold *h, const struct hold_row *row)
@@ -96,6 +112,8 @@ static int read_rows(struct hold *h, struct err *err)
         arena_done(&a);
         return -1;
     }
+    if (agreement.at_ms != h->agreement.at_ms)
+        sessions_renew_stamps(CONTAINER(h, struct sessions, hold));
     arena_done(&h->arena);
     h->arena = a;
     h->agreement = agreement;
@@ -107,6 +125,26 @@ static int read_rows(struct hold *h, struct err *err)
 static int64_t next_agreement_ms(const struct hold *h, int64_t until_ms)
 {
     return MAX(loop_wall_ms(h->server->loop), MAX(h->agreement.at_ms, until_ms) + 1);
+}
+
+/* The change may have been confirmed in the lost time, and its undo could give access. */
+static int keep_unconfirmed(const struct server_state *s, const char *why, struct err *err)
+{
+    const int64_t revision = revision_unconfirmed(s->revisions);
+    char object[32];
+    struct ledger_audit audit = {.now_ms = loop_wall_ms(s->loop),
+                                 .actor = STR("server"),
+                                 .source = STR("local"),
+                                 .action = STR("confirm"),
+                                 .message = str_from(why),
+                                 .revision_before = revision,
+                                 .revision = revision};
+
+    if (!revision)
+        return 0;
+    (void)snprintf(object, sizeof(object), "revision %lld", (long long)revision); /* it fits */
+    audit.object = str_from(object);
+    return revision_confirm(s->revisions, &audit, err);
 }
 
 /* The documents of a lost revision also settle the lost revisions before it. */
@@ -122,7 +160,8 @@ static int settle_rows(struct hold *h, struct err *err)
     }
     if (next.until_ms > h->agreement.until_ms) {
         next.at_ms = next_agreement_ms(h, next.until_ms);
-        if (hold_agreement_write(h->server->store, &next, false, NULL, err))
+        if (keep_unconfirmed(h->server, "the hosts have gone on with it", err) ||
+            hold_agreement_write(h->server->store, &next, false, NULL, err))
             return -1;
         h->agreement = next;
     }
@@ -207,9 +246,8 @@ static void check_start(struct hold *h)
         timer_in(&h->start_timer, START_POLL_MS);
         return;
     }
-    if (h->timer.at_ms &&
-        loop_now_ms(s->loop) < h->start_end_ms) { /* the last report may end the hold */
-        timer_set(&h->start_timer, h->timer.at_ms + 1);
+    if (loop_now_ms(s->loop) < h->start_end_ms && has_unread_report(h)) { /* it may end the hold */
+        timer_set(&h->start_timer, MAX(h->timer.at_ms, loop_now_ms(s->loop)) + 1);
         return;
     }
     h->start_end_ms = 0;
@@ -239,14 +277,35 @@ static void run(struct task *t, unsigned notes)
         check_start(h);
 }
 
-/* ---- the command ---- */
+/* ---- commands ---- */
+
+void hold_note_change(struct server_state *s)
+{
+    struct hold *h = hold_of(s);
+    struct err ignored; /* the timer tries again, and logs it */
+
+    if (h->is_on && refresh(h, &ignored))
+        hold_refresh_soon(h);
+}
+
+int hold_note_confirmation(struct server_state *s, struct err *err)
+{
+    struct hold *h = hold_of(s);
+    struct hold_agreement next;
+
+    if (read_rows(h, err))
+        return -1;
+    next = h->agreement;
+    next.at_ms = next_agreement_ms(h, next.until_ms);
+    return hold_agreement_write(s->store, &next, false, NULL, err) || read_rows(h, err) ? -1 : 0;
+}
 
 int hold_agree(struct server_state *s, struct ledger_audit *audit, struct err *err)
 {
     struct hold *h = hold_of(s);
     struct hold_agreement next;
 
-    if (read_rows(h, err))
+    if (read_rows(h, err) || keep_unconfirmed(s, "an administrator has agreed to it", err))
         return -1;
     next = h->agreement;
     for (size_t i = 0; i < h->row_count; i++) {

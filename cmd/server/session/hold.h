@@ -9,6 +9,10 @@
  * A server cannot tell a reset to a snapshot from a restart. So after each start, a host that would
  * get other rules than it has waits until the other hosts have connected again.
  *
+ * A confirmation makes no revision, so it counts as an agreement, which stamps attest too. A change
+ * that awaits confirmation is not undone while the server may be behind, and it is kept if the
+ * hosts have gone on with it or an administrator agrees.
+ *
  * Flow:      each server reports its sessions to the writer, and follows the rows. When the hold
  *            begins or ends, the sessions are closed, and the agents get another welcome.
  * Ownership: struct sessions owns it.
@@ -29,6 +33,14 @@ bool hold_is_on(const struct server_state *s);
 bool hold_is_starting(const struct server_state *s);
 /* Why a host does not get the newest revision; NULL unless the server is known to be behind. */
 const char *hold_refusal(const struct server_state *s);
+/* Is there a hold, or may a report of a host still begin one or confirm a change? */
+bool hold_is_possible(const struct server_state *s);
+/* During a hold, add the member "held": why no host gets a change, and the way on. */
+void hold_write_cause(const struct server_state *s, struct json_writer *w);
+/* On the writer, after a change: end the hold now if the missing documents are back. */
+void hold_note_change(struct server_state *s);
+/* On the writer, after a confirmation: give the agents a stamp that attests it. */
+int hold_note_confirmation(struct server_state *s, struct err *err) MUST_USE;
 
 /* Write the members that say which hosts have newer rules, and what would change and open. */
 void hold_write(const struct server_state *s, struct json_writer *w);

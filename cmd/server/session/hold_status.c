@@ -69,7 +69,95 @@ static void summary_done(struct summary *m)
     map_done(&m->openings);
 }
 
+static struct str join(const struct map *set, size_t max, const char *separator, struct arena *a)
+{
+    const struct map_entry *e;
+    struct str text = STR("");
+    size_t shown = 0;
+
+    for (size_t i = 0; shown < max && (e = map_each(set, &i)); shown++)
+        text =
+            arena_printf(a, "%.*s%s%.*s", STR_ARG(text), shown ? separator : "", STR_ARG(e->key));
+    return set->count > shown
+               ? arena_printf(a, "%.*s, and %zu more", STR_ARG(text), set->count - shown)
+               : text;
+}
+
+static struct str name_awaited(const struct summary *m, struct arena *a)
+{
+    return m->awaited.count ? join(&m->awaited, NAMES_SHOWN, ", ", a)
+                            : STR("any host that had rules");
+}
+
+static struct str format_time(int64_t at_ms, struct arena *a)
+{
+    struct str text;
+    struct buf at;
+
+    buf_init(&at, 64);
+    time_format(&at, at_ms, false);
+    text = arena_str(a, buf_str(&at));
+    buf_done(&at);
+    return text;
+}
+
+/* The server's own revisions since it went back are later than the lost ones. */
+static struct str count_lost(const struct server_state *s, const struct hold_row *newest,
+                             struct arena *a)
+{
+    int64_t shared = MIN(revision_current(s->revisions), newest->revision);
+    struct revision_entry e = {0};
+    struct err unknown;
+
+    for (; shared > 0; shared--) {
+        if (revision_find(s->revisions, shared, a, &e, &unknown))
+            return STR_NONE;
+        if (e.at_ms <= newest->at_ms)
+            break;
+    }
+    if (shared == newest->revision)
+        return STR_NONE;
+    return arena_printf(a, "%lld revision(s)%s%.*s", (long long)(newest->revision - shared),
+                        shared ? " made after " : "",
+                        STR_ARG(shared ? format_time(e.at_ms, a) : STR("")));
+}
+
+/* Empty unless the server is behind. */
+static struct str describe_loss(const struct server_state *s, const struct summary *m,
+                                struct arena *a)
+{
+    const struct str lost = m->newest ? count_lost(s, m->newest, a) : STR_NONE;
+
+    if (m->newer.count == 0)
+        return STR_NONE;
+    return arena_printf(a,
+                        "the server lacks %.*s. Only the documents that an agent uses can be "
+                        "listed, so more may be missing, and more may open",
+                        STR_ARG(lost.n ? lost : STR("later changes")));
+}
+
 /* ---- the API ---- */
+
+void hold_write_cause(const struct server_state *s, struct json_writer *w)
+{
+    struct summary m;
+    struct arena a;
+
+    if (!hold_is_on(s))
+        return;
+    arena_init(&a);
+    summarize(&s->sessions->hold, &m);
+    json_str(w, "held",
+             hold_refusal(s)
+                 ? STR("the server is behind its hosts; apply the missing documents, or give them "
+                       "up with weft agree")
+                 : arena_printf(&a,
+                                "the restored server waits for a report of %.*s; start the agent "
+                                "there, or go on with weft agree",
+                                STR_ARG(name_awaited(&m, &a))));
+    summary_done(&m);
+    arena_done(&a);
+}
 
 static void write_set(struct json_writer *w, const char *name, const struct map *set)
 {
@@ -98,11 +186,17 @@ static void add_hosts(const struct server_state *s, struct summary *m)
 
 void hold_write(const struct server_state *s, struct json_writer *w)
 {
+    const long long unconfirmed = revision_unconfirmed(s->revisions);
     struct summary m;
+    struct arena a;
 
+    arena_init(&a);
     summarize(&s->sessions->hold, &m);
     if (hold_is_on(s))
         add_hosts(s, &m);
+    if (hold_is_on(s) && unconfirmed)
+        map_put(&m.changes, arena_printf(&a, "revision %lld (counts as confirmed)", unconfirmed),
+                &m);
     json_bool(w, "held", hold_is_on(s));
     write_set(w, "newerHosts", &m.newer);
     write_set(w, "uncomparedHosts", &m.uncompared);
@@ -110,38 +204,19 @@ void hold_write(const struct server_state *s, struct json_writer *w)
     write_set(w, "changes", &m.changes);
     write_set(w, "openings", &m.openings);
     json_bool(w, "incomplete", m.is_cut);
+    json_str_if(w, "loss", describe_loss(s, &m, &a));
     summary_done(&m);
+    arena_done(&a);
 }
 
 /* ---- problems ---- */
 
-static struct str join(const struct map *set, size_t max, const char *separator, struct arena *a)
-{
-    const struct map_entry *e;
-    struct str text = STR("");
-    size_t shown = 0;
-
-    for (size_t i = 0; shown < max && (e = map_each(set, &i)); shown++)
-        text =
-            arena_printf(a, "%.*s%s%.*s", STR_ARG(text), shown ? separator : "", STR_ARG(e->key));
-    return set->count > shown
-               ? arena_printf(a, "%.*s, and %zu more", STR_ARG(text), set->count - shown)
-               : text;
-}
-
 static struct str describe_newest(const struct summary *m, struct arena *a)
 {
-    struct str text;
-    struct buf at;
-
     if (!m->newest)
         return STR("");
-    buf_init(&at, 64);
-    time_format(&at, m->newest->at_ms, false);
-    text = arena_printf(a, " (revision %lld of %.*s)", (long long)m->newest->revision,
-                        STR_ARG(buf_str(&at)));
-    buf_done(&at);
-    return text;
+    return arena_printf(a, " (revision %lld of %.*s)", (long long)m->newest->revision,
+                        STR_ARG(format_time(m->newest->at_ms, a)));
 }
 
 static void raise_list(struct problem **slot, const char *what, const struct map *set,
@@ -151,8 +226,8 @@ static void raise_list(struct problem **slot, const char *what, const struct map
         problem_clear(slot);
     else
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
-                      "the server's older rules would %s %.*s: weft agree --dry-run lists all",
-                      what, STR_ARG(join(set, SENTENCES_SHOWN, "; ", a)));
+                      "the server's older rules would %s %.*s: see weft agree --dry-run", what,
+                      STR_ARG(join(set, SENTENCES_SHOWN, "; ", a)));
 }
 
 static void raise_cause(struct problem **slot, const struct summary *m, struct arena *a)
@@ -167,8 +242,7 @@ static void raise_cause(struct problem **slot, const struct summary *m, struct a
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
                       "the restored server may be behind, so no host gets its rules. It waits for "
                       "a report of %.*s: start the agent there, or go on with weft agree",
-                      STR_ARG(m->awaited.count ? join(&m->awaited, NAMES_SHOWN, ", ", a)
-                                               : STR("any host that had rules")));
+                      STR_ARG(name_awaited(m, a)));
     else
         problem_clear(slot);
 }
@@ -177,6 +251,7 @@ static void raise_cause(struct problem **slot, const struct summary *m, struct a
 void hold_update_problems(struct hold *h)
 {
     struct summary m = {0};
+    struct str loss;
     struct arena a;
 
     arena_init(&a);
@@ -185,6 +260,12 @@ void hold_update_problems(struct hold *h)
     raise_cause(&h->problems[0], &m, &a);
     raise_list(&h->problems[1], "open", &m.openings, &a);
     raise_list(&h->problems[2], "change", &m.changes, &a);
+    loss = describe_loss(h->server, &m, &a);
+    if (loss.n)
+        problem_raise(&h->problems[3], PROBLEM_SERVER_DIVERGED,
+                      "%.*s: compare your files with weft diff -f", STR_ARG(loss));
+    else
+        problem_clear(&h->problems[3]);
     summary_done(&m);
     arena_done(&a);
 }

@@ -136,7 +136,7 @@ struct hold {
     int64_t next_ms;      /* before which the rows are not read again */
     int64_t start_end_ms; /* 0: the hosts have connected since the start */
     uint64_t start_revision;
-    struct problem *problems[3];
+    struct problem *problems[4];
     bool is_on, is_behind;
 };
 
@@ -224,7 +224,8 @@ struct session {
         int64_t store_seq; /* 0: the agent does not say */
     } hello;               /* the state that the agent reported */
     struct host_report report;
-    bool is_held;   /* it was welcomed during a hold */
+    bool is_held; /* it was welcomed during a hold */
+    bool is_stamp_outdated;
     bool has_rules; /* of its own, at the welcome */
     bool wants_listings;
     bool has_hybrid_group;
@@ -362,6 +363,8 @@ void session_welcome(struct session *x, const struct node *hello);
 void session_push(struct session *x);          /* send the changes of the view */
 void session_await_publish(struct session *x); /* wait for the next publication */
 void session_pong(struct session *x);
+/* Send each agent its stamp again, because an agreement has changed it. */
+void sessions_renew_stamps(struct sessions *all);
 /* Whether the agent has applied everything that is published, and its revision. */
 bool session_is_synced(const struct session *x);
 uint64_t session_revision(const struct session *x);

@@ -254,7 +254,7 @@ void session_pong(struct session *x)
     struct json_writer w;
     struct buf b;
 
-    if (!session_is_synced(x) || revision == x->revision_acked) {
+    if (!session_is_synced(x) || (revision == x->revision_acked && !x->is_stamp_outdated)) {
         session_send_empty(x, MESSAGE_PONG);
         return;
     }
@@ -265,6 +265,7 @@ void session_pong(struct session *x)
     json_end(&w);
     session_send(x, &b);
     x->revision_sent = x->revision_acked = revision;
+    x->is_stamp_outdated = false;
 }
 
 void session_welcome(struct session *x, const struct node *hello)
@@ -378,6 +379,14 @@ static void stamp_soon(struct sessions *all, const struct server_state *s)
         timer_set(&all->stamp_timer, MAX(all->stamped_ms + STAMP_MS, loop_now_ms(s->loop)));
 }
 
+void sessions_renew_stamps(struct sessions *all)
+{
+    for (struct session *x = all->first; x; x = x->next)
+        x->is_stamp_outdated = x->said_hello && !x->hello.epoch;
+    if (all->first)
+        timer_in(&all->stamp_timer, 0);
+}
+
 /* A session that is busy with a push is told at the next turn of the timer. */
 static void stamp_all(struct sessions *all, const struct server_state *s)
 {
@@ -385,7 +394,7 @@ static void stamp_all(struct sessions *all, const struct server_state *s)
     bool is_complete = true;
 
     for (struct session *x = NULL; (x = session_each(s, x));) {
-        if (x->is_held || x->nack || x->revision_sent == revision)
+        if (x->is_held || x->nack || (x->revision_sent == revision && !x->is_stamp_outdated))
             continue;
         if (session_is_synced(x))
             session_pong(x);

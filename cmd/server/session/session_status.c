@@ -75,6 +75,14 @@ struct str session_tls_library(const struct session *x)
     return str_from(x->tls_library);
 }
 
+/* While the server only waits for other hosts, an agent may have the newest revision already. */
+static bool has_kept_head(const struct session *x)
+{
+    return x->is_held && x->has_rules && !hold_refusal(x->server) &&
+           x->report.row.reason == HOLD_NONE && x->seq_sent == x->seq_acked &&
+           x->report.row.revision == (int64_t)publish_revision(x->server->publish);
+}
+
 void session_json(const struct session *x, struct json_writer *w)
 {
     const char *refusal = x->is_held ? hold_refusal(x->server) : x->nack;
@@ -86,11 +94,12 @@ void session_json(const struct session *x, struct json_writer *w)
         json_str_if(w, "tlsLibrary", str_from(x->tls_library));
     if (network.n > 0)
         json_str(w, "network", network);
-    json_uint(w, "revision", session_revision(x));
+    json_uint(w, "revision",
+              has_kept_head(x) ? publish_revision(x->server->publish) : session_revision(x));
     json_uint(w, "wanted",
               x->is_held ? publish_revision(x->server->publish)
                          : MAX(session_revision(x), x->revision_sent));
-    json_bool(w, "inSync", session_is_synced(x));
+    json_bool(w, "inSync", session_is_synced(x) || has_kept_head(x));
     json_time(w, "since", x->connected_ms);
     json_time(w, "lastSeen", x->seen_ms);
     json_uint(w, "subscriptions", x->subscriptions.count);

@@ -77,6 +77,10 @@ def is_denied(m, path, url=URL):
     return m["shop"].http(url + path[1:]).status == 403
 
 
+def is_held(done):
+    return done.returncode == 4 and "is stored, but reaches no host yet" in done.stderr and "weft agree" in done.stderr
+
+
 def problems(m):
     return " ".join(m.api("GET", "/v1/status")[1]["problems"])
 
@@ -96,11 +100,14 @@ def test_hosts_keep_their_rules_until_an_administrator_agrees(m, way):
         assert done.returncode == 1 and "behind" in done.stdout and "weft agree" in done.stdout, done
 
     for i in range(2):  # the same number as the agent's, then a higher one
-        m.apply(deny(f"other{i}", f"/other{i}"), sync=False)
+        assert is_held(m.apply_raw(deny(f"other{i}", f"/other{i}")))
     wait_says(m, "AuthorizationPolicy default/other1 (only on the server)")
     assert m.revision() > revision == web.status()["revision"]
     assert m.control.weft("delete", "ap", "other1", "--wait").returncode == 4
-    assert "would open:\n  default/" in must(m.control.weft("agree", "--dry-run"))
+    listed = must(m.control.weft("agree", "--dry-run"))
+    assert "would open:\n  default/" in listed
+    for text in listed, problems(m):
+        assert "lacks 1 revision(s)" in text and "more may be missing" in text
     assert is_denied(m, "/secret") and not is_denied(m, "/other0")
 
     assert "default/secret refuses less" in must(m.control.weft("agree"))
@@ -123,6 +130,38 @@ def test_the_missing_documents_end_the_hold_and_until_then_instances_are_followe
 
     m.apply(deny("secret", "/secret"))
     assert BEHIND not in problems(m) and api.weft("status").returncode == 0 and is_denied(m, "/secret")
+
+
+def test_no_command_claims_an_effect_that_no_host_gets(m):
+    go_back(m, "restore")
+    wait_says(m, BEHIND)
+    for words in "allow shop web --force", *["allow shop web --remove"] * 2, "secure web":
+        done = m.control.weft(*words.split())
+        assert is_held(done) and "closed" not in done.stdout + done.stderr, done
+
+
+@pytest.mark.parametrize("way", ["snapshot", "restore", "readable", "restart"])
+def test_only_a_change_that_was_not_confirmed_is_undone(m, way):
+    must(m.control.weft("apply", "-f", "-", "--confirm", "1h", "--wait", text=deny("trial", "/trial")))
+    make_copies(m)
+    m.wait_synced()
+    stamp = m["web"].state / "agent" / "stamp.json"
+    if way != "restart":
+        before = stamp.read_text()
+        must(m.control.weft("confirm"))
+        wait_until("the agent has heard of it", lambda: stamp.read_text() != before)
+    m.server_process.stop()
+    if way in ("snapshot", "restore"):
+        shutil.rmtree(m.control.state)
+    if way == "snapshot":
+        shutil.copytree(m.control.dir / "older", m.control.state)
+    elif way != "restart":
+        must(m.control.weft("restore", "older.backup"))
+    m.start_server()
+    m.wait_synced()
+    assert ("confirmBy" in m.api("GET", f"/v1/revisions/{m.revision()}")[1]) == (way == "restart")
+    assert is_denied(m, "/trial") and BEHIND not in problems(m)
+    must(m.control.weft("confirm"))
 
 
 def test_a_restored_server_waits_for_a_host_that_is_away(m):

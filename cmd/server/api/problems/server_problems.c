@@ -12,6 +12,7 @@
 #include "cmd/server/provider/providers.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/session/hold.h"
 #include "cmd/server/session/removed_hosts.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/storage/storage.h"
@@ -107,7 +108,7 @@ static void note_unconfirmed(const struct server_state *s, struct problems *p)
     long long revision = revision_unconfirmed(s->revisions);
     struct buf at;
 
-    if (!undo_ms)
+    if (!undo_ms || (hold_is_on(s) && undo_ms < loop_wall_ms(s->loop))) /* the undo waits */
         return;
     buf_init(&at, 64);
     time_format(&at, undo_ms, false);

@@ -6,6 +6,7 @@
 #include "cmd/server/explain/explain.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/session/hold.h"
 #include "mesh/analysis/service_access.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
@@ -297,6 +298,7 @@ static void write_description(struct description *d, struct json_writer *w)
     json_end(w);
     json_bool(w, "hasAllowPolicy", access_has_allow(&d->mesh, &d->of));
     write_documents(d, w);
+    hold_write_cause(d->call->server, w);
 }
 
 void api_get_service(struct api_call *c)
