@@ -417,6 +417,7 @@ static int handle_request(struct envoy *e, struct str metadata, struct envoy_sou
         e->since_ms = e->seen_ms;
         e->all->connected++;
         presence_gained(s->presences, e->host_id);
+        hold_note_envoy(s);
         log_info("%s is connected services=%zu", e->label, e->registration.service_count);
     }
     return 0;

@@ -1,6 +1,7 @@
 /* The state of the hold, which follows the rows, and the writer's changes of those. */
 #include <stdio.h>
 
+#include "cmd/server/publish/presence.h"
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/bounded.h"
@@ -62,6 +63,8 @@ bool hold_counts(const struct hold *h, const struct hold_row *row)
 
     if (row->reason == HOLD_NONE || has_same_documents(h, row) ||
         hold_agreement_covers(&h->agreement, row, str_from(store_epoch(s->store))))
+        return false;
+    if (row->reason == HOLD_AWAITED && presence_has_envoy(s->presences, row->host))
         return false;
     return row->reason == HOLD_PROVEN || str_eq(row->host, STR(HOLD_ANY_HOST)) ||
            (host && host->state == REGISTRY_ACTIVE);
@@ -210,6 +213,12 @@ void hold_note_claim(struct hold *h, const struct hold_row *row)
 {
     if (hold_counts(h, row))
         set_state(h, true, true);
+}
+
+void hold_note_envoy(struct server_state *s)
+{
+    if (hold_is_on(s))
+        hold_refresh_soon(hold_of(s));
 }
 
 static void on_rows(void *arg, const struct store_event *events, size_t count, int64_t seq)

@@ -39,6 +39,8 @@ bool hold_is_possible(const struct server_state *s);
 void hold_write_cause(const struct server_state *s, struct json_writer *w);
 /* On the writer, after a change: end the hold now if the missing documents are back. */
 void hold_note_change(struct server_state *s);
+/* An Envoy has connected. It cannot report, so its host is no longer awaited. */
+void hold_note_envoy(struct server_state *s);
 /* On the writer, after a confirmation: give the agents a stamp that attests it. */
 int hold_note_confirmation(struct server_state *s, struct err *err) MUST_USE;
 

@@ -3,6 +3,7 @@
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/jwt_signer.h"
+#include "cmd/server/publish/presence.h"
 #include "cmd/server/session/hold.h"
 #include "cmd/server/upkeep/backup_folder.h"
 #include "cmd/server/upkeep/expiries.h"
@@ -15,6 +16,7 @@
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
 #include "store/records/backup_rows.h"
+#include "store/records/registry.h"
 #include "store/records/revision.h"
 #include "store/store.h"
 
@@ -44,6 +46,7 @@ struct daily_backup {
     struct server_state *server;
     struct series daily, latest;
     int64_t changed_seq; /* of the last write that needs a backup */
+    int64_t start_seq;
     struct store_watch *watch;
     struct task task;
     struct timer timer;
@@ -215,6 +218,23 @@ static enum backup_step latest_step(const struct daily_backup *b)
                              b->server->settings.backup_command);
 }
 
+/* After a reset to a snapshot, the copy is the newer file, and only an agent can tell. */
+static bool awaits_first_agent(const struct daily_backup *b)
+{
+    const struct server_state *s = b->server;
+    const struct registry_host *h;
+    bool awaits = false;
+
+    if (!s->settings.backup_command || store_is_shared(s->store) || b->changed_seq > b->start_seq)
+        return false;
+    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
+        if (presence_has_agent(s->presences, h->id))
+            return false;
+        awaits |= h->state == REGISTRY_ACTIVE && presence_is_awaited(s->presences, h->id);
+    }
+    return awaits;
+}
+
 /* A server whose copy of the store is stale waits, or it could overwrite another's newer file. */
 static int64_t latest_wait_ms(const struct daily_backup *b)
 {
@@ -225,8 +245,8 @@ static int64_t latest_wait_ms(const struct daily_backup *b)
 
     if (loop_now_ms(s->loop) < b->latest.paused_until_ms)
         return b->latest.paused_until_ms - loop_now_ms(s->loop);
-    if (store_is_stale(s->store) || hold_is_on(s) || hold_is_starting(s)) /* a copy may be newer */
-        return SETTLE_MS;
+    if (store_is_stale(s->store) || hold_is_possible(s) || awaits_first_agent(b))
+        return SETTLE_MS; /* a copy may be newer */
     while (own + 1 < count && !servers[own].is_self)
         own++;
     return s->settings.backup_command ? latest_backup_wait_ms(own, count, loop_wall_ms(s->loop))
@@ -298,6 +318,7 @@ struct daily_backup *daily_backup_new(struct server_state *s, struct err *err)
     *b = (struct daily_backup){.server = s,
                                .daily = {.kind = BACKUP_DAILY, .name = "the daily backup"},
                                .latest = {.kind = BACKUP_LATEST, .name = "the latest backup"},
+                               .start_seq = store_seq(s->store),
                                .next_check_ms = INT64_MAX};
     task_init(&b->task, s->loop, check);
     timer_init(&b->timer, &b->task, 1);

@@ -161,7 +161,8 @@ def test_only_a_change_that_was_not_confirmed_is_undone(m, way):
     m.wait_synced()
     assert ("confirmBy" in m.api("GET", f"/v1/revisions/{m.revision()}")[1]) == (way == "restart")
     assert is_denied(m, "/trial") and BEHIND not in problems(m)
-    must(m.control.weft("confirm"))
+    if way == "restart":
+        must(m.control.weft("confirm"))
 
 
 def test_a_restored_server_waits_for_a_host_that_is_away(m):
