@@ -46,7 +46,7 @@ struct daily_backup {
     struct server_state *server;
     struct series daily, latest;
     int64_t changed_seq; /* of the last write that needs a backup */
-    int64_t start_seq;
+    int64_t start_revision;
     struct store_watch *watch;
     struct task task;
     struct timer timer;
@@ -225,7 +225,8 @@ static bool awaits_first_agent(const struct daily_backup *b)
     const struct registry_host *h;
     bool awaits = false;
 
-    if (!s->settings.backup_command || store_is_shared(s->store) || b->changed_seq > b->start_seq)
+    if (!s->settings.backup_command || store_is_shared(s->store) ||
+        revision_current(s->revisions) != b->start_revision)
         return false;
     for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
         if (presence_has_agent(s->presences, h->id))
@@ -318,7 +319,7 @@ struct daily_backup *daily_backup_new(struct server_state *s, struct err *err)
     *b = (struct daily_backup){.server = s,
                                .daily = {.kind = BACKUP_DAILY, .name = "the daily backup"},
                                .latest = {.kind = BACKUP_LATEST, .name = "the latest backup"},
-                               .start_seq = store_seq(s->store),
+                               .start_revision = revision_current(s->revisions),
                                .next_check_ms = INT64_MAX};
     task_init(&b->task, s->loop, check);
     timer_init(&b->timer, &b->task, 1);

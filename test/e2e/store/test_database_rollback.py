@@ -238,7 +238,8 @@ def test_an_envoy_keeps_its_rules(api):
         wait_until("the agent knows the revision", lambda: m["shop"].status()["revision"] == m.revision())
         go_back(m, "restore")
         wait_until("Envoy is held", lambda: BEHIND in m.api("GET", "/v1/hosts/web")[1].get("refused", ""), 40)
-        assert "not compared, so more may open on:\n  web" in must(m.control.weft("agree", "--dry-run"))
+        only_envoy = "not compared, so more may open on:\n  web"
+        wait_until("the agent is compared", lambda: only_envoy in must(m.control.weft("agree", "--dry-run")))
         assert m.control.weft("apply", "-f", "-", "--wait", text=deny("other", "/other")).returncode == 4
         assert is_denied(m, "/secret") and not is_denied(m, "/other") and m["shop"].http(URL).status == 200
         agree(m)
