@@ -1,6 +1,7 @@
 /* On the writer: the verdicts on hosts as time passes, their rows, and the removal of hosts. */
 #include "cmd/server/publish/presence_parts.h"
 #include "cmd/server/publish/publish.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -97,7 +98,7 @@ static int write_rows(struct presences *p, const struct map *hosts, bool is_full
     arena_init(&a);
     rows = ARENA_ARRAY(&a, hosts->count + 1, struct absence_row);
     for (size_t i = 0; (e = map_each(hosts, &i));)
-        rows[count++] = row_of(p, arena_str(&a, e->key), is_full);
+        NEXT_SLOT(rows, count, hosts->count) = row_of(p, arena_str(&a, e->key), is_full);
     rc = absence_write(p->server->store, rows, count, err);
     arena_done(&a);
     return rc;
