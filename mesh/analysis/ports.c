@@ -146,11 +146,12 @@ static const struct target_ref *target_at(const struct object *o, size_t i)
 struct port_survey ports_survey(struct world *w, const struct object *o, uint32_t port)
 {
     struct search x = {.w = w, .port = port};
+    const struct target_ref *t;
 
     if (!target_at(o, 0))
         add_workloads(&x, selectors_query(w, o));
-    for (size_t i = 0; target_at(o, i); i++)
-        add_target(&x, o->meta.ns, target_at(o, i));
+    for (size_t i = 0; (t = target_at(o, i)); i++)
+        add_target(&x, o->meta.ns, t);
     return x.found;
 }
 
