@@ -184,7 +184,7 @@ static bool has_placeholder(struct str path)
 
 static const char *path_flaw(struct str s)
 {
-    if (has_any(s, " \t"))
+    if (str_has(s, '\t') || str_contains(s, " /") || str_contains(s, " *") || str_ends(s, STR(" ")))
         return "a path has no space";
     if (has_any(s, "?#"))
         return "paths are compared without the query and the fragment";
@@ -294,6 +294,9 @@ void authorization_check_value(const struct check *c, enum attribute a, struct s
 {
     const char *flaw = authorization_value_flaw(a, value);
 
+    /* A path that refuses is also compared after percent-decoding. */
+    if (!flaw && !refuses && a == ATTRIBUTE_REQUEST_URL_PATH && str_has(value, ' '))
+        flaw = "a path has no space";
     if (!flaw)
         return;
     if (a == ATTRIBUTE_REQUEST_METHOD && !has_any(value, LOWER_CASE) && may_be_own_method(value))

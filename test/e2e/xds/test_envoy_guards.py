@@ -31,7 +31,7 @@ RULE_PATHS = [
     "/open/{*}",
     "/{**}/x",
     "/open/a;b",
-    "/a%20b",
+    "/a b",
     "/a%2Fb",
 ]
 HOSTS = ["admin.test", "ADMIN.test.", "admin.test:81", "admin.test.:8080", "a.admin.test:081", "other.test"]
