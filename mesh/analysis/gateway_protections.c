@@ -3,7 +3,7 @@
 #include "mesh/analysis/parts.h"
 
 #include "mesh/analysis/relations.h"
-#include "mesh/analysis/site_backends.h"
+#include "mesh/analysis/sites.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/protection.h"
@@ -139,8 +139,21 @@ static bool is_guarded(struct search *x, const struct object *routes)
     return false;
 }
 
+/* The answers to the challenges of ACME are public. */
+static bool is_for_challenges(const struct http_rule *r)
+{
+    for (const struct http_rule_match *m = r->match; m && m < r->match + r->match_count; m++) {
+        if ((m->uri.kind != MATCH_PREFIX && m->uri.kind != MATCH_EXACT) ||
+            !str_starts(m->uri.text, STR("/.well-known/acme-challenge")))
+            return false;
+    }
+    return r->match_count > 0 && !r->rewrite;
+}
+
 static void check_destinations(struct search *x, const struct http_rule *r, struct str ns)
 {
+    if (is_for_challenges(r))
+        return;
     for (size_t i = 0; i < r->route_count; i++) {
         const struct destination *d = &r->route[i].destination;
         const struct backend_query q = {d->host, ns, d->port.number, false};
@@ -265,16 +278,6 @@ void gateway_protections_check_password(struct world *w, const struct check *c,
 
 /* ---- further routes for the hosts of a restricted site ---- */
 
-static bool is_restricted_site(struct world *w, const struct object *g)
-{
-    for (enum site_restriction i = 0; g && site_is_gateway(g) && i < SITE_RESTRICTIONS; i++) {
-        if (world_find(w, KIND_AUTHORIZATION_POLICY, g->meta.ns,
-                       site_policy_name(&w->scratch, g->meta.name, i)))
-            return true;
-    }
-    return false;
-}
-
 static bool share_gateway(struct world *w, const struct object *a, const struct object *b)
 {
     const struct gateway *first = a->spec, *second = b->spec;
@@ -345,7 +348,7 @@ static void check_other_ports(struct world *w, const struct check *c, const stru
     for (size_t i = 0; i < sites.count; i++) {
         const struct object_list site = {&sites.items[i], 1, 1};
 
-        if (!is_restricted_site(w, sites.items[i]) || !share_gateway(w, sites.items[i], other))
+        if (!sites_is_restricted(w, sites.items[i]) || !share_gateway(w, sites.items[i], other))
             continue;
         for (size_t k = 0; k < g->servers_count; k++) {
             const uint32_t port = g->servers[k].port.number;
@@ -361,12 +364,30 @@ static void check_other_ports(struct world *w, const struct check *c, const stru
     }
 }
 
+/* Routes for a wildcard serve the hosts that the Gateway names. */
+static void check_named_hosts(struct search *x, const struct object *other, struct str pattern)
+{
+    const struct gateway *g = other->spec;
+    const struct str label = object_label(&x->w->scratch, &other->meta);
+
+    for (size_t i = 0; i < g->servers_count; i++) {
+        for (size_t k = 0; k < g->servers[i].hosts_count && world_may_search(x->w, 64); k++) {
+            const struct str host = site_bare_host(g->servers[i].hosts[k]);
+
+            if (!str_eq(host, pattern) && match_host_covers(pattern, host) &&
+                is_first_visit(x, label.p, host))
+                check_other_ports(x->w, x->c, other, host);
+        }
+    }
+}
+
 static bool forwards(const struct virtual_service *vs)
 {
     bool does = false;
 
     for (size_t i = 0; i < vs->http_count && !does; i++)
-        does = vs->http[i].route_count > 0 || vs->http[i].delegate;
+        does = (vs->http[i].route_count > 0 || vs->http[i].delegate) &&
+               !is_for_challenges(&vs->http[i]);
     return does;
 }
 
@@ -380,7 +401,7 @@ void gateway_protections_check_sites(struct world *w, const struct check *c, con
         const struct object *g = find_gateway(w, vs->gateways[i], o->meta.ns);
 
         if (g && site_is_gateway(g)) {
-            if (is_restricted_site(w, g) &&
+            if (sites_is_restricted(w, g) &&
                 !(str_eq(g->meta.name, o->meta.name) && str_eq(g->meta.ns, o->meta.ns)))
                 check_backends(&x, o);
             continue;
@@ -388,6 +409,8 @@ void gateway_protections_check_sites(struct world *w, const struct check *c, con
         for (size_t k = 0; g && k < vs->hosts_count && world_may_search(w, 64); k++) {
             if (str_has(vs->hosts[k], '.'))
                 check_other_ports(w, c, g, vs->hosts[k]);
+            if (str_starts(vs->hosts[k], STR("*")))
+                check_named_hosts(&x, g, vs->hosts[k]);
         }
     }
     map_done(&x.seen);

@@ -3,6 +3,7 @@
 #include "mesh/analysis/parts.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/service_entry.h"
 #include "mesh/snapshot/snapshot.h"
 
 struct search {
@@ -10,7 +11,17 @@ struct search {
     const struct backend_query *q;
     struct known_service service;
     struct open_backend *first;
+    const struct open_host *hosts; /* of all workloads, also of the closed ones */
 };
+
+static const struct open_host *add_host(struct world *w, struct str name,
+                                        const struct open_host *rest)
+{
+    struct open_host *host = ARENA_NEW(&w->scratch, struct open_host);
+
+    *host = (struct open_host){name, rest};
+    return host;
+}
 
 static void add_policies(struct world *w, struct str ns, const struct label *l,
                          struct object_list *to)
@@ -75,7 +86,6 @@ static void examine_port(struct search *x, const struct known_workload *k,
     const struct mtls_choice c = mode_at(x, k, port);
     const struct peer_authentication *by = c.by ? c.by->spec : NULL;
     struct open_backend *b;
-    struct open_host *host;
 
     if (c.mode == MTLS_STRICT)
         return;
@@ -84,15 +94,15 @@ static void examine_port(struct search *x, const struct known_workload *k,
         b->port = port;
         b->allowed_by = by && by->selector.labels.count ? c.by : NULL;
     }
-    host = ARENA_NEW(&x->w->scratch, struct open_host);
-    *host = (struct open_host){k->host, b->hosts};
-    b->hosts = host;
+    b->hosts = add_host(x->w, k->host, b->hosts);
 }
 
 static void examine(struct search *x, const struct known_workload *k, const struct labels *selector)
 {
     const struct known_service *s = &x->service;
 
+    if (k->host.n)
+        x->hosts = add_host(x->w, k->host, x->hosts);
     if (s->port_count == 0)
         examine_port(x, k, selector, (uint16_t)x->q->port);
     for (const struct service_port *p = s->ports; p && p < s->ports + s->port_count; p++) {
@@ -155,13 +165,13 @@ static struct known_service service_of(struct world *w, const struct backend_que
     return services_find(w, arena_lower(&w->scratch, world_fqdn(w, q->host, q->ns)), q->ns);
 }
 
-const struct open_backend *site_backends_find_open(struct world *w, const struct backend_query *q)
+static struct search search_workloads(struct world *w, const struct backend_query *q)
 {
-    struct search x = {w, q, service_of(w, q), NULL};
+    struct search x = {w, q, service_of(w, q), NULL, NULL};
     const struct object_list *documents = &x.service.documents;
 
     if (!workloads_are_known(w) || world_is_partial(w))
-        return NULL;
+        return x;
     if (x.service.is_registered || documents->count == 0)
         examine_registered(&x);
     for (size_t i = 0; i < documents->count; i++) {
@@ -170,7 +180,26 @@ const struct open_backend *site_backends_find_open(struct world *w, const struct
         if (selector)
             examine_selected(&x, documents->items[i], selector);
     }
-    return x.first;
+    return x;
+}
+
+const struct open_backend *site_backends_find_open(struct world *w, const struct backend_query *q)
+{
+    return search_workloads(w, q).first;
+}
+
+const struct open_host *site_backends_list_hosts(struct world *w, const struct backend_query *q)
+{
+    return search_workloads(w, q).hosts;
+}
+
+/* Does the document add addresses of its own to a registered service? */
+static bool adds_endpoints(const struct object *o)
+{
+    const struct service_entry *e = o->spec;
+
+    return o->meta.kind->id == KIND_SERVICE_ENTRY && service_entry_adds(e) &&
+           e->endpoints_count > 0;
 }
 
 bool site_backends_is_outside(struct world *w, const struct backend_query *q)
@@ -182,7 +211,8 @@ bool site_backends_is_outside(struct world *w, const struct backend_query *q)
         const struct workload_query entries = {
             .roles = ROLE_OF_ENTRY, .ns = o->meta.ns, .labels = catalog_service_selector(o)};
 
-        if (entries.labels ? workloads_first(w, entries) != NULL : !s.is_registered)
+        if (entries.labels ? workloads_first(w, entries) != NULL
+                           : !s.is_registered || adds_endpoints(o))
             return true;
     }
     return false;

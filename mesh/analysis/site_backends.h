@@ -38,6 +38,8 @@ struct backend_query {
 
 /* Return the first of a list, or NULL. */
 const struct open_backend *site_backends_find_open(struct world *w, const struct backend_query *q);
+/* Return the hosts of all its workloads, whether open or closed. A host may be repeated. */
+const struct open_host *site_backends_list_hosts(struct world *w, const struct backend_query *q);
 /* Do documents give the name to something that no agent stands before? */
 bool site_backends_is_outside(struct world *w, const struct backend_query *q);
 /* These two return parts of a message: where the backend is open, and how to close it. */

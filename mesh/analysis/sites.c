@@ -7,6 +7,7 @@
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
+#include "mesh/schema/namespace_list.h"
 
 struct search {
     struct world *w;
@@ -455,4 +456,53 @@ void sites_check(struct world *w, const struct check *c, const struct object *o)
         else
             WARN_AS(c, FIND_WARNING, NULL, "%.*s", STR_ARG(gap->text));
     }
+}
+
+/* ---- endpoints outside the mesh ---- */
+
+bool sites_is_restricted(struct world *w, const struct object *g)
+{
+    for (enum site_restriction i = 0; g && site_is_gateway(g) && i < SITE_RESTRICTIONS; i++) {
+        if (world_find(w, KIND_AUTHORIZATION_POLICY, g->meta.ns,
+                       site_policy_name(&w->scratch, g->meta.name, i)))
+            return true;
+    }
+    return false;
+}
+
+/* The ServiceEntry for an address is the site's own, and weft publish has asked for --force. */
+static void add_outside(struct search *x, struct outside_backend **list)
+{
+    const struct virtual_service *vs = spec_of(x, KIND_VIRTUAL_SERVICE);
+    struct map seen = {0};
+
+    for (size_t i = 0; vs && i < vs->http_count; i++) {
+        for (size_t k = 0; k < vs->http[i].route_count; k++) {
+            const struct backend_query q = {.host = vs->http[i].route[k].destination.host,
+                                            .ns = x->gateway->meta.ns};
+            struct outside_backend *b;
+
+            if (map_put(&seen, q.host, x) || str_ends(q.host, STR(SITE_BACKEND_DOMAIN)) ||
+                !site_backends_is_outside(x->w, &q))
+                continue;
+            b = ARENA_NEW(x->a, struct outside_backend);
+            *b = (struct outside_backend){x->gateway, q, *list};
+            *list = b;
+        }
+    }
+    map_done(&seen);
+}
+
+struct outside_backend *sites_list_outside(struct world *w)
+{
+    struct multimap_list all = world_of_kind(w, KIND_GATEWAY);
+    struct outside_backend *list = NULL;
+
+    for (const struct object *o; (o = pop_last(&all));) {
+        if (sites_is_restricted(w, o) &&
+            !is_edited(w, KIND_VIRTUAL_SERVICE, o->meta.ns, o->meta.name) &&
+            (!w->scope || namespace_list_allows(w->scope->own_namespaces, o->meta.ns)))
+            add_outside(&(struct search){w, o, &w->scratch, NULL}, &list);
+    }
+    return list;
 }

@@ -27,5 +27,17 @@ struct world *site_survey_new(const struct validate_index *index,
 void site_survey_free(struct world *w);
 /* Return the first gap of the site that has this Gateway, or NULL. */
 const struct site_gap *site_gaps(struct world *w, const struct object *gateway);
+/* Is it the Gateway of a site that has a restriction? `g` may be NULL. */
+bool sites_is_restricted(struct world *w, const struct object *g);
 /* Report each GAP_OPEN as unsafe, if the Gateway is that of a site. */
 void sites_check_open(struct world *w, const struct check *c, const struct object *gateway);
+
+/* A destination of a restricted site that has an endpoint outside the mesh. */
+struct outside_backend {
+    const struct object *gateway;
+    struct backend_query query;
+    struct outside_backend *next;
+};
+
+/* List those of the sites whose routes the change leaves as they are. weft publish judges others. */
+struct outside_backend *sites_list_outside(struct world *w);

@@ -6,6 +6,7 @@
 #include "mesh/document/decode.h"
 #include "mesh/document/encode.h"
 #include "mesh/kinds/protection.h"
+#include "mesh/kinds/site.h"
 #include "mesh/schema/namespace_list.h"
 
 #define KIND_BIT(kind) (UINT64_C(1) << (kind))
@@ -14,12 +15,13 @@ _Static_assert(KIND_COUNT <= 64, "a kind is a bit");
 
 #define OUTBOUND (KIND_BIT(KIND_MESH_CONFIG) | KIND_BIT(KIND_SIDECAR))
 #define ENTRIES  (KIND_BIT(KIND_SERVICE_ENTRY) | OUTBOUND)
+/* These decide which workloads a destination has, and whether they accept plaintext. */
+#define WORKLOADS                                                                                  \
+    (KIND_BIT(KIND_PEER_AUTHENTICATION) | KIND_BIT(KIND_SERVICE) | KIND_BIT(KIND_SERVICE_ENTRY))
 #define BACKENDS                                                                                   \
-    (KIND_BIT(KIND_PEER_AUTHENTICATION) | KIND_BIT(KIND_GATEWAY) |                                 \
-     KIND_BIT(KIND_VIRTUAL_SERVICE) | KIND_BIT(KIND_HTTP_ROUTE) | KIND_BIT(KIND_GRPC_ROUTE))
-#define SITES                                                                                      \
-    (KIND_BIT(KIND_PEER_AUTHENTICATION) | KIND_BIT(KIND_GATEWAY) |                                 \
-     KIND_BIT(KIND_AUTHORIZATION_POLICY))
+    (WORKLOADS | KIND_BIT(KIND_GATEWAY) | KIND_BIT(KIND_VIRTUAL_SERVICE) |                         \
+     KIND_BIT(KIND_HTTP_ROUTE) | KIND_BIT(KIND_GRPC_ROUTE))
+#define SITES (WORKLOADS | KIND_BIT(KIND_GATEWAY) | KIND_BIT(KIND_AUTHORIZATION_POLICY))
 
 enum input {
     ANY_DOCUMENT, /* it has no nodes */
@@ -62,7 +64,7 @@ static const struct {
     {KIND_DESTINATION_RULE, policy_effects_check, 0, WITH_NODES},
     {KIND_SERVICE_ENTRY, uncaptured_check_entry, OUTBOUND, ANY_DOCUMENT},
     {KIND_GATEWAY, gateways_check_rivals, 0, ANY_DOCUMENT},
-    {KIND_GATEWAY, sites_check_open, KIND_BIT(KIND_PEER_AUTHENTICATION), ANY_DOCUMENT},
+    {KIND_GATEWAY, sites_check_open, WORKLOADS, ANY_DOCUMENT},
     {KIND_GATEWAY, sites_check_policies, KIND_BIT(KIND_AUTHORIZATION_POLICY), ANY_DOCUMENT},
 };
 
@@ -145,13 +147,14 @@ void validate_find_unsafe(const struct validate_index *index, const struct valid
     world_done(&w);
 }
 
-/* The documents of other namespaces cannot hold up an editor. */
+/* The documents of other namespaces cannot hold up an editor. Those of the change are refused for
+ * any unsafe finding, except that a site may be sent again with a gap that it has had. */
 static void note_exposed(void *arg, const struct object *o, const struct finding *x)
 {
     struct world *w = arg;
 
     (void)x;
-    if (!world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name) &&
+    if ((site_is_gateway(o) || !world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name)) &&
         (!w->scope || namespace_list_allows(w->scope->own_namespaces, o->meta.ns)))
         object_list_add(&w->exposed, &w->scratch, validate_index_find(w->index, &o->meta));
 }

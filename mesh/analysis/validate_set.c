@@ -3,6 +3,7 @@
 
 #include "mesh/analysis/ports.h"
 #include "mesh/analysis/relations.h"
+#include "mesh/analysis/sites.h"
 #include "mesh/derive/derive.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
@@ -407,6 +408,36 @@ static void check_exposed(struct world *w, const struct trial *t, struct finding
     }
 }
 
+/* Refuse a change that gives a backend of a restricted site its first endpoint outside the mesh. A
+ * backend that had one was accepted with --force, so this is no finding of a stored site. */
+static void check_outside(struct world *w, const struct trial *t, struct findings *f)
+{
+    const struct outside_backend *b;
+    struct world earlier;
+
+    if (!(touches(w, KIND_WORKLOAD_ENTRY) || touches(w, KIND_SERVICE) ||
+          touches(w, KIND_SERVICE_ENTRY)) ||
+        (w->scope && w->scope->restores == RESTORES_ALL))
+        return;
+    b = sites_list_outside(w);
+    if (!b)
+        return;
+    trial_set(t, false);
+    world_init(&earlier, t->index, w->scope);
+    for (; b; b = b->next) {
+        if (!site_backends_is_outside(&earlier, &b->query))
+            findings_add(f, FIND_REFERENCE, SEVERITY_ERROR,
+                         "this gives %.*s an endpoint outside the mesh, and whoever reaches that "
+                         "bypasses the restrictions of %.*s",
+                         STR_ARG(b->query.host),
+                         STR_ARG(labels_get(&b->gateway->meta.labels, STR(SITE_LABEL))))
+                ->hint = STR("join that machine to the mesh; or let a firewall admit only the "
+                             "gateway, and publish it as a service of another name with --force");
+    }
+    world_done(&earlier);
+    trial_set(t, true);
+}
+
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f)
 {
@@ -442,6 +473,8 @@ void validate_change(struct validate_index *index, const struct object_list *tou
     skipped_policies_check(&w, f);
     if (f->errors == errors)
         check_exposed(&w, &t, f);
+    if (f->errors == errors)
+        check_outside(&w, &t, f);
     if (f->errors == errors)
         check_dependents(&w, f);
     if (after && f->errors == errors)

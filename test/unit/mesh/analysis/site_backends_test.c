@@ -28,6 +28,30 @@
 #define SERVICE(app)                                                                               \
     DOCUMENT("v1", "Service", "name: front",                                                       \
              "{selector: {app: " app "}, ports: [{name: http, port: 80, targetPort: 8080}]}")
+#define MACHINE(name, app)                                                                         \
+    DOCUMENT("networking.istio.io/v1", "WorkloadEntry", "name: " name,                             \
+             "{address: 192.0.2.9, labels: {app: " app "}}")
+#define ENDPOINT                                                                                   \
+    DOCUMENT("networking.istio.io/v1", "ServiceEntry", "name: more",                               \
+             "{hosts: [web.default.svc.cluster.local], location: MESH_INTERNAL, resolution: "      \
+             "STATIC, ports: [{number: 80, name: http, protocol: HTTP}], endpoints: [{address: "   \
+             "192.0.2.9}]}")
+#define OTHER(gateway, host, rules)                                                                \
+    DOCUMENT("networking.istio.io/v1", "VirtualService", "name: b",                                \
+             "{hosts: ['" host "'], gateways: [" gateway "], http: [" rules "]}")
+#define CHALLENGES(host)                                                                           \
+    "{match: [{uri: {prefix: /.well-known/acme-challenge/}}], route: [{destination: {host: " host  \
+    "}}]}"
+#define PORT_81(more)                                                                              \
+    DOCUMENT("networking.istio.io/v1", "Gateway", "name: b",                                       \
+             "{selector: {app: edge}, servers: [{port: {number: 81, name: b, protocol: HTTP}, "    \
+             "hosts: [a.test]" more "}]}")
+#define ALLOW_AT_80                                                                                \
+    DOCUMENT("security.istio.io/v1", "AuthorizationPolicy", "name: a-allow",                       \
+             "{selector: {matchLabels: {app: edge}}, action: DENY, rules: [{from: [{source: "      \
+             "{notRemoteIpBlocks: [192.0.2.1]}}], to: [{operation: {hosts: [a.test], ports: "      \
+             "['80']}}]}]}")
+#define PUBLIC GATEWAY ROUTES(TO("web")) OF("web", STRICT)
 #define SITE(rules)                                                                                \
     GATEWAY ROUTES(rules)                                                                          \
     ALLOW
@@ -69,7 +93,8 @@ static bool knows_host(void *arg, struct str fqdn, struct str ns)
     return str_cut(&fqdn, '.', &name) && str_has_word(STR("web api local"), name);
 }
 
-static bool is_refused(const char *stored, const char *sent)
+/* The last `deletions` documents of `sent` are deleted. */
+static bool is_refused(const char *stored, const char *sent, size_t deletions)
 {
     const struct validate_scope scope = {
         .workloads = list_workloads, .knows_host = knows_host, .service_ports = list_ports};
@@ -82,9 +107,9 @@ static bool is_refused(const char *stored, const char *sent)
     CHECK(old.result == 0 && d.result == 0);
     for (size_t i = 0; i < old.objects.count; i++)
         validate_index_set(index, object_copy(old.objects.items[i], &old.arena), true);
-    validate_change(index, &d.objects, 0, &scope, &d.findings);
+    validate_change(index, &d.objects, deletions, &scope, &d.findings);
     for (const struct finding *x = d.findings.first; x; x = x->next)
-        is |= x->severity == SEVERITY_ERROR && strstr(x->detail.p, "bypasses the restrictions");
+        is |= x->severity == SEVERITY_ERROR && strstr(x->detail.p, " the restrictions of");
     CHECK(is || d.findings.errors == 0);
     validate_index_free(index);
     docs_done(&old);
@@ -122,6 +147,27 @@ TEST(no_change_leaves_a_backend_open)
         {SITE(TO("web")) OF("web", STRICT), OF("web", EXEMPT("8080")), true},
         {SITE(TO("web")) OF("web", STRICT), OF("api", PERMISSIVE), false},
         {SITE(TO("web")) MESH(STRICT), MESH(PERMISSIVE), true},
+        {SITE(TO("web")) MESH(STRICT), SITE(TO("web")) MESH(PERMISSIVE), true},
+        /* further workloads */
+        {SITE(TO("front")) SERVICE("web") OF("web", STRICT), SERVICE("api"), true},
+        {SITE(TO("front")) SERVICE("web") MESH(STRICT), SERVICE("api"), false},
+        {SITE(TO("front")) SERVICE("web") MESH(STRICT), MACHINE("x", "web"), true},
+        {SITE(TO("front")) SERVICE("web") MESH(STRICT), MACHINE("x", "api"), false},
+        {SITE(TO("front")) SERVICE("web") MESH(STRICT) MACHINE("x", "api"), SERVICE("api"), true},
+        {SITE(TO("front")) SERVICE("web") MESH(STRICT) MACHINE("x", "web"), MACHINE("y", "web"),
+         false},
+        {SITE(TO("web")) MESH(STRICT), ENDPOINT, true},
+        {PUBLIC, ENDPOINT, false},
+        /* further routes and ports, in either order */
+        {PUBLIC ALLOW, OTHER("a", "a.test", PATH("api")), true},
+        {PUBLIC OTHER("a", "a.test", PATH("api")), ALLOW, true},
+        {PUBLIC ALLOW, OTHER("a", "a.test", CHALLENGES("api")), false},
+        {PUBLIC ALLOW_AT_80, PORT_81("") OTHER("b", "a.test", TO("web")), true},
+        {PUBLIC ALLOW_AT_80, PORT_81("") OTHER("b", "*", TO("web")), true},
+        {PUBLIC PORT_81("") OTHER("b", "*", TO("web")), ALLOW_AT_80, true},
+        {PUBLIC ALLOW_AT_80, PORT_81("") OTHER("b", "a.test", CHALLENGES("api")), false},
+        {PUBLIC ALLOW_AT_80, PORT_81(", tls: {httpsRedirect: true}") OTHER("b", "*", TO("web")),
+         false},
         /* a site that was stored open */
         {SITE(TO("web")), SITE(TO("web")), false},
         {SITE(TO("web")), OF("api", STRICT), false},
@@ -130,7 +176,14 @@ TEST(no_change_leaves_a_backend_open)
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
-        if (is_refused(rows[i].stored, rows[i].sent) != rows[i].is_refused)
+        if (is_refused(rows[i].stored, rows[i].sent, 0) != rows[i].is_refused)
             fail_msg("row %zu", i);
     }
+}
+
+TEST(a_deletion_is_judged_alike_if_the_site_is_sent_with_it)
+{
+    CHECK(is_refused(SITE(TO("web")) OF("web", STRICT), OF("web", STRICT), 1));
+    CHECK(is_refused(SITE(TO("web")) OF("web", STRICT), SITE(TO("web")) OF("web", STRICT), 1));
+    CHECK(!is_refused(SITE(TO("web")) OF("api", STRICT), SITE(TO("web")) OF("api", STRICT), 1));
 }
