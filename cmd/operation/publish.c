@@ -259,7 +259,9 @@ static int make_plan(struct publication *p)
     if (p->list_code >= 0)
         return p->list_code;
     p->guards = node_new(&p->call.arena, NODE_LIST);
-    return publish_secure(&p->call, &p->plan, sets(p, SET_FORCE), p->guards);
+    return publish_secure(&p->call, &p->plan, sets(p, SET_FORCE),
+                          sets(p, SET_ALLOW) || sets(p, SET_LOGIN) || sets(p, SET_PASSWORD),
+                          p->guards);
 }
 
 /* Judge the response to the dry run. The documents for a repository may replace any others. */

@@ -14,7 +14,7 @@
 struct securing {
     struct call *call;
     struct site_plan *plan;
-    bool is_forced;
+    bool is_forced, names_restriction;
     struct node *hosts;
     struct map restricted; /* the hosts of the destinations that were restricted before */
     struct map seen;       /* the destinations that were examined */
@@ -222,14 +222,24 @@ static int examine(struct securing *s, const struct node *destination)
     found = code < 0 ? node_path(c->root, "backend") : NULL;
     if (node_is_true(found, "outside"))
         code = refuse_outside(s, host, host);
+    /* A stored PeerAuthentication may not have reached a host that is away. */
+    if (s->names_restriction || !map_get(&s->restricted, host)) {
+        for (const struct node *h = node_first(found, "hosts"); h; h = h->next)
+            node_append(s->hosts, node_copy(&c->arena, h));
+    }
     for (const struct node *n = node_first(found, "open"); n && code < 0; n = n->next)
         code = add_policy(s, n);
     return code;
 }
 
-int publish_secure(struct call *c, struct site_plan *plan, bool is_forced, struct node *hosts)
+int publish_secure(struct call *c, struct site_plan *plan, bool is_forced, bool names_restriction,
+                   struct node *hosts)
 {
-    struct securing s = {.call = c, .plan = plan, .is_forced = is_forced, .hosts = hosts};
+    struct securing s = {.call = c,
+                         .plan = plan,
+                         .is_forced = is_forced,
+                         .names_restriction = names_restriction,
+                         .hosts = hosts};
     int code;
 
     if (!has_restriction(&s, plan->documents))

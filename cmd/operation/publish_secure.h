@@ -11,9 +11,11 @@
 #include "cmd/operation/site/plan.h"
 
 /* Add the PeerAuthentications to the documents of the plan, and the names of the hosts that must
- * get them to the list `hosts`, in the arena of the call. Without `is_forced`, refuse to change one
- * that has an owner, and to restrict a backend outside the mesh. */
-int publish_secure(struct call *c, struct site_plan *plan, bool is_forced, struct node *hosts);
+ * have them to the list `hosts`, in the arena of the call. With `names_restriction`, that includes
+ * backends that were restricted before. Without `is_forced`, refuse to change a document that has
+ * an owner, and to restrict a backend outside the mesh. */
+int publish_secure(struct call *c, struct site_plan *plan, bool is_forced, bool names_restriction,
+                   struct node *hosts);
 /* Refuse the change if a caller would be locked out. The call has the response to its dry run. */
 int publish_check_callers(const struct call *c);
 /* Return a response that has only the results for the site's own documents. */

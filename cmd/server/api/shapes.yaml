@@ -609,6 +609,7 @@ RefusedCallers:
 Backend:
   (about): What a restricted site would have to close at the backend that the parameter names.
   outside: boolean. No agent stands before it.
+  hosts: string[]. Those of all its workloads.
   open:
     - namespace service: string
       selector: string{}

@@ -288,6 +288,9 @@ def test_a_restriction_is_not_done_while_a_host_of_its_backend_is_away(m):
     flags = ("--credential", "own", "--gateway", "edge", "--allow", m["office"].ip4, "--timeout", "3s")
     done = m.publish("pair.own.test", "--to", "pair", *flags)
     assert done.returncode != 0 and "b: not connected" in done.stderr
+    again = m.publish("pair.own.test", "--to", "pair", *flags)  # the PeerAuthentication is stored by now
+    assert again.returncode != 0 and "b: not connected" in again.stderr
+    must(m.publish("pair.own.test", "--hsts"))
     hosts[1].start_agent()
     m.wait_synced()
     assert all(m.outside.http(f"http://{host.settle().ip4}:8080/").is_refused for host in hosts)

@@ -340,6 +340,10 @@ static void write_backend(struct json_writer *w, struct world *survey, struct st
         q.host = text;
     json_object(w, "backend");
     json_bool(w, "outside", site_backends_is_outside(survey, &q));
+    json_array(w, "hosts");
+    for (const struct open_host *h = site_backends_list_hosts(survey, &q); h; h = h->next)
+        json_str(w, NULL, h->name);
+    json_end(w);
     json_array(w, "open");
     for (const struct open_backend *b = site_backends_find_open(survey, &q); b; b = b->next) {
         json_object(w, NULL);
