@@ -31,13 +31,22 @@ static void put(struct node *parent, struct str key, struct node *child)
         node_append(parent, child);
 }
 
+/* A list of plain values, such as addresses, is one setting. */
+static bool is_combined(const struct node *part)
+{
+    return part->kind == NODE_MAP ||
+           (part->kind == NODE_LIST && part->first && has_children(part->first));
+}
+
 static struct node *add(const struct node *stored, const struct node *part, struct arena *a)
 {
     struct node *whole;
 
-    if (part->kind == NODE_NULL)
+    if (part->kind == NODE_NULL ||
+        (part->kind == NODE_LIST && !part->first && stored->kind == NODE_LIST &&
+         is_combined(stored)))
         return node_copy(a, stored);
-    if (!has_children(part) || part->kind != stored->kind)
+    if (!is_combined(part) || part->kind != stored->kind)
         return node_copy(a, part);
     whole = node_new(a, part->kind);
     whole->line = part->line;

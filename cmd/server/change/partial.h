@@ -1,7 +1,8 @@
 /* A MeshConfig or MeshNetworks that is only a part of the stored one.
  *
  * Applying it adds its fields, and deleting it removes them. Maps are combined by their keys. An
- * item of a list stands for the stored item with the same `name`, or else for an equal one.
+ * item of a list stands for the stored item with the same `name`, or else for an equal one. A list
+ * of plain values replaces the stored list.
  */
 #pragma once
 

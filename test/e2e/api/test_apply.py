@@ -329,6 +329,9 @@ def test_a_partial_document_changes_only_its_own_fields(empty):
         }
         changed = config("apply", extensionProviders=[provider("b", 3)])
         assert changed == {**both, "extensionProviders": [provider("a", 1), provider("b", 3)]}
+        for proxies in (["198.51.100.0/24"], ["192.0.2.0/24"]):
+            moved = config("apply", defaultConfig={"gatewayTopology": {"trustedProxies": proxies}})
+            assert moved["defaultConfig"]["gatewayTopology"] == {"trustedProxies": proxies}
         assert config("delete", **second) == first
         opened = {"outboundTrafficPolicy": {"mode": "ALLOW_ANY"}}
         assert config("apply", **opened) == first | opened
