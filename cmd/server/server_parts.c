@@ -47,7 +47,8 @@ static int open_settings(struct server_parts *p, struct err *err)
     struct arena a;
 
     arena_init(&a);
-    if (mesh_settings_open(s->store, &s->settings, &a, &proposal, err) == 0)
+    if (mesh_settings_check_root(s->store, s->revisions, &s->settings, &a, err) == 0 &&
+        mesh_settings_open(s->store, &s->settings, &a, &proposal, err) == 0)
         p->settings_follower = settings_follower_new(s, proposal, err);
     arena_done(&a);
     return p->settings_follower ? 0 : -1;

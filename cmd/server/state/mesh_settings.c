@@ -4,10 +4,12 @@
 
 #include "mesh/base/random.h"
 #include "mesh/base/text.h"
+#include "mesh/kinds/kinds.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/schema/level.h"
 #include "store/records/ledger.h"
+#include "store/records/revision.h"
 #include "store/records/row.h"
 
 #define TOKEN_BYTES 32u
@@ -310,6 +312,52 @@ int mesh_settings_write_token(struct store *s, const struct server_settings *set
 }
 
 /* ---- the start ---- */
+
+/* Return a document that applies to the whole mesh from `former`, and has no copy in `next`. */
+static const struct revision_object *find_left_behind(const struct revisions *r, struct str former,
+                                                      struct str next, struct arena *a)
+{
+    static const enum kind_id kinds[] = {
+        KIND_PEER_AUTHENTICATION, KIND_AUTHORIZATION_POLICY, KIND_REQUEST_AUTHENTICATION,
+        KIND_RATE_LIMIT,          KIND_WASM_PLUGIN,          KIND_TRAFFIC_EXTENSION,
+        KIND_SIDECAR,             KIND_DESTINATION_RULE,     KIND_TELEMETRY,
+        KIND_PROXY_CONFIG,        KIND_MESH_CONFIG,          KIND_MESH_NETWORKS,
+        KIND_IDENTITY_PROVIDER};
+
+    for (size_t i = 0; i < COUNT(kinds); i++) {
+        const struct revision_object **all;
+        const size_t count = revision_list(r, str_from(kind_get(kinds[i])->name), former, a, &all);
+
+        for (size_t k = 0; k < count; k++) {
+            if (!revision_get(r, all[k]->kind, next, all[k]->name))
+                return all[k];
+        }
+    }
+    return NULL;
+}
+
+int mesh_settings_check_root(struct store *s, const struct revisions *r,
+                             const struct server_settings *settings, struct arena *a,
+                             struct err *err)
+{
+    const struct str next = str_from(settings->root_namespace);
+    const struct revision_object *o;
+    struct store_kv kv;
+    struct node *row;
+    struct str former;
+
+    if (read_row(s, a, &kv, &row, err))
+        return -1;
+    former = node_text(row, "root_namespace");
+    o = former.n && !str_eq(former, next) ? find_left_behind(r, former, next, a) : NULL;
+    if (!o)
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "server.ini has root_namespace = %.*s, but the mesh has %.*s: write that value. "
+                   "To change it, first copy or delete %.*s %.*s, which would no longer apply to "
+                   "the whole mesh",
+                   STR_ARG(next), STR_ARG(former), STR_ARG(o->kind), STR_ARG(o->name));
+}
 
 static int open_alone(struct store *s, const struct server_settings *settings, struct str token,
                       struct arena *a, struct err *err)

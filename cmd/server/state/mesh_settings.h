@@ -12,11 +12,16 @@
 #include "cmd/server/state/settings.h"
 
 struct ledger_audit;
+struct revisions;
 struct store;
 
 #define MESH_SETTINGS_ROW    "/settings"
 #define SERVER_METRICS_TOKEN "metrics.token" /* below the state folder, mode 0600 */
 
+/* Before mesh_settings_open: ERR_CONFLICT if another root_namespace would end mesh-wide documents. */
+int mesh_settings_check_root(struct store *s, const struct revisions *r,
+                             const struct server_settings *settings, struct arena *a,
+                             struct err *err) MUST_USE;
 /* At the start. *proposal is the row that the writer has to store; empty if there is none. */
 int mesh_settings_open(struct store *s, const struct server_settings *settings, struct arena *a,
                        struct str *proposal, struct err *err) MUST_USE;
