@@ -7,6 +7,7 @@
 #include "mesh/base/uninitialized.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 #include "mesh/snapshot/refusals.h"
 #include "proxy/downstream/origdst.h"
 #include "proxy/downstream/shares.h"
@@ -143,6 +144,27 @@ static bool has_bound_source(const struct connection_info *i)
            local_address_exists(&i->remote);
 }
 
+/* A peer that has sent a PROXY header is probably a balancer; others are visitors or scanners. None
+ * is waited for. host_problems.c reports an empty list. */
+static enum conn_state refuse_unlisted(struct conn *c)
+{
+    uint8_t text[PROXY_HEADER_MAX];
+    char peer[ADDR_TEXT_MAX];
+    struct addr from, to;
+    size_t n, used;
+
+    if (!edge_lacks_balancers(c->client.info.listener) && c->first.n < sizeof(text) &&
+        io_read(c->io, &c->first, sizeof(text) - c->first.n, &n) == IO_OK &&
+        proxy_header_parse(text, bytes_copy_out(&c->first, 0, text, sizeof(text)), &used, &from,
+                           &to) == PROXY_HEADER_WHOLE)
+        problem_raise_on(STR("gateway"), PROBLEM_BALANCER_UNLISTED,
+                         "the gateway refuses the PROXY protocol from %s; if that is your load "
+                         "balancer, add it to defaultConfig.gatewayTopology.trustedProxies of the "
+                         "MeshConfig",
+                         addr_format_ip(&c->peer, peer));
+    return conn_refuse(c, OUTCOME_NO_HEADER);
+}
+
 enum conn_state conn_on_accept(struct conn *c)
 {
     struct snap *rules;
@@ -169,9 +191,8 @@ enum conn_state conn_on_accept(struct conn *c)
     c->client.info.has_bound_source = has_bound_source(&c->client.info);
     client_find_source(&c->client, c->snap->root);
     if (c->client.info.listener->takes_proxy_header && !c->has_header)
-        return edge_takes_header_from(c->client.info.listener, &c->peer)
-                   ? CONN_HEADER
-                   : conn_refuse(c, OUTCOME_NO_HEADER);
+        return edge_takes_header_from(c->client.info.listener, &c->peer) ? CONN_HEADER
+                                                                         : refuse_unlisted(c);
     if (c->client.info.kind == LISTENER_GATEWAY && !enter_source(c))
         return conn_refuse(c, OUTCOME_SOURCE_FULL);
     if (c->client.info.kind != LISTENER_GATEWAY && !shares_enter(c))

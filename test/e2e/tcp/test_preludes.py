@@ -1,5 +1,6 @@
 """What is said before the bytes: the PROXY protocol, from a balancer and to an endpoint, and CONNECT or POST to a forward proxy."""
 
+import signal
 import socket
 import socketserver
 import struct
@@ -242,6 +243,21 @@ def test_without_a_list_of_balancers_no_header_is_believed(world):
     t, e = world("{loadBalancer: {simple: RANDOM}}", "proxy_protocol = true\n", balancers=())
     with pytest.raises(ConnectionResetError):
         exchange(e.http, b"PROXY TCP4 192.0.2.7 198.51.100.1 4711 80\r\n" + GET)
+    assert t.connections == 0
+
+
+def test_status_names_a_balancer_that_is_not_listed(world):
+    t, e = world("{loadBalancer: {simple: RANDOM}}", "proxy_protocol = true\n", balancers=["192.0.2.1"])
+    for header in (b"", b"PROXY TCP4 192.0.2.7 198.51.100.1 4711 80\r\n"):
+        e.process.send_signal(signal.SIGSTOP)  # so that the bytes are there when it accepts
+        try:
+            s = socket.create_connection(("127.0.0.1", e.http), PATIENCE)
+            s.sendall(header + GET)
+        finally:
+            e.process.send_signal(signal.SIGCONT)
+        with s, pytest.raises(ConnectionResetError):
+            s.recv(1)
+        assert ("PROXY protocol from 127.0.0.1;" in str(e.status()["problems"])) == bool(header)
     assert t.connections == 0
 
 
