@@ -39,5 +39,5 @@ struct outside_backend {
     struct outside_backend *next;
 };
 
-/* List those of the sites whose routes the change leaves as they are. weft publish judges others. */
+/* List those of the sites whose routes the change does not edit. weft publish judges the rest. */
 struct outside_backend *sites_list_outside(struct world *w);

@@ -42,9 +42,8 @@ static struct node *add(const struct node *stored, const struct node *part, stru
 {
     struct node *whole;
 
-    if (part->kind == NODE_NULL ||
-        (part->kind == NODE_LIST && !part->first && stored->kind == NODE_LIST &&
-         is_combined(stored)))
+    if (part->kind == NODE_NULL || (part->kind == NODE_LIST && !part->first &&
+                                    stored->kind == NODE_LIST && is_combined(stored)))
         return node_copy(a, stored);
     if (!is_combined(part) || part->kind != stored->kind)
         return node_copy(a, part);

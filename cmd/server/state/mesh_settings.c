@@ -317,12 +317,19 @@ int mesh_settings_write_token(struct store *s, const struct server_settings *set
 static const struct revision_object *find_left_behind(const struct revisions *r, struct str former,
                                                       struct str next, struct arena *a)
 {
-    static const enum kind_id kinds[] = {
-        KIND_PEER_AUTHENTICATION, KIND_AUTHORIZATION_POLICY, KIND_REQUEST_AUTHENTICATION,
-        KIND_RATE_LIMIT,          KIND_WASM_PLUGIN,          KIND_TRAFFIC_EXTENSION,
-        KIND_SIDECAR,             KIND_DESTINATION_RULE,     KIND_TELEMETRY,
-        KIND_PROXY_CONFIG,        KIND_MESH_CONFIG,          KIND_MESH_NETWORKS,
-        KIND_IDENTITY_PROVIDER};
+    static const enum kind_id kinds[] = {KIND_PEER_AUTHENTICATION,
+                                         KIND_AUTHORIZATION_POLICY,
+                                         KIND_REQUEST_AUTHENTICATION,
+                                         KIND_RATE_LIMIT,
+                                         KIND_WASM_PLUGIN,
+                                         KIND_TRAFFIC_EXTENSION,
+                                         KIND_SIDECAR,
+                                         KIND_DESTINATION_RULE,
+                                         KIND_TELEMETRY,
+                                         KIND_PROXY_CONFIG,
+                                         KIND_MESH_CONFIG,
+                                         KIND_MESH_NETWORKS,
+                                         KIND_IDENTITY_PROVIDER};
 
     for (size_t i = 0; i < COUNT(kinds); i++) {
         const struct revision_object **all;

@@ -18,7 +18,7 @@ struct store;
 #define MESH_SETTINGS_ROW    "/settings"
 #define SERVER_METRICS_TOKEN "metrics.token" /* below the state folder, mode 0600 */
 
-/* Before mesh_settings_open: ERR_CONFLICT if another root_namespace would end mesh-wide documents. */
+/* Before mesh_settings_open: ERR_CONFLICT if root_namespace would end mesh-wide documents. */
 int mesh_settings_check_root(struct store *s, const struct revisions *r,
                              const struct server_settings *settings, struct arena *a,
                              struct err *err) MUST_USE;

@@ -1,5 +1,7 @@
 #include "cmd/server/state/mesh_settings.h"
 
+#include "store/records/ledger.h"
+#include "store/records/revision.h"
 #include "store/records/row.h"
 #include "test/unit/fixtures/store_world.h"
 
@@ -63,4 +65,38 @@ TEST(a_stored_level_stops_no_server_and_stays_until_it_is_raised)
         CHECK(str_eq(stored(&w), first));
         world_close(&w);
     }
+}
+
+static void store_document(struct world *w, struct revisions *r, const char *kind, const char *ns)
+{
+    const struct revision_change c = {.kind = str_from(kind),
+                                      .ns = str_from(ns),
+                                      .name = STR("default"),
+                                      .object = STR("{}"),
+                                      .source = STR("{}")};
+    const struct ledger_audit audit = {.now_ms = 1, .action = STR("apply")};
+    int64_t revision;
+
+    CHECK_INT(revision_commit(r, &c, 1, revision_current(r), &audit, &revision, NULL, &w->err), 0);
+}
+
+TEST(the_root_namespace_changes_only_if_no_document_is_left_behind)
+{
+    struct world w = world_open();
+    struct revisions *r = revision_open(w.store, &w.err);
+    const struct server_settings s = {.state_dir = w.dir, .root_namespace = "first"},
+                                 other = {.root_namespace = "second"};
+    struct str proposal;
+
+    CHECK_INT(mesh_settings_check_root(w.store, r, &s, &w.arena, &w.err), 0);
+    CHECK_INT(mesh_settings_open(w.store, &s, &w.arena, &proposal, &w.err), 0);
+    store_document(&w, r, "Gateway", "first");
+    CHECK_INT(mesh_settings_check_root(w.store, r, &other, &w.arena, &w.err), 0);
+    store_document(&w, r, "PeerAuthentication", "first");
+    CHECK_INT(mesh_settings_check_root(w.store, r, &s, &w.arena, &w.err), 0);
+    CHECK_INT(mesh_settings_check_root(w.store, r, &other, &w.arena, &w.err), -1);
+    store_document(&w, r, "PeerAuthentication", "second");
+    CHECK_INT(mesh_settings_check_root(w.store, r, &other, &w.arena, &w.err), 0);
+    revision_close(r);
+    world_close(&w);
 }
