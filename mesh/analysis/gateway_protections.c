@@ -1,5 +1,5 @@
-/* Protections at gateways that do not hold: refusing routes that no request reaches, passwords whose
- * backends are open, and routes that lead past the restrictions of a site. */
+/* Protections at gateways that do not hold: refusing routes that no request reaches, passwords
+ * whose backends are open, and routes that lead past the restrictions of a site. */
 #include "mesh/analysis/parts.h"
 
 #include "mesh/analysis/relations.h"
