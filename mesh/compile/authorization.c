@@ -3,6 +3,7 @@
  * attributes. An ALLOW rule that needs one never matches, and a rule of another action matches
  * without that condition, so both fail closed.
  */
+#include "mesh/base/bounded.h"
 #include "mesh/compile/parts.h"
 #include "mesh/compile/shared_port.h"
 
@@ -187,7 +188,7 @@ static struct pattern *patterns(struct set_builder *f, enum attribute a, const s
 
         p[(*made)++] = pattern_of(f, a, values[i]);
         if (!str_eq(usual, values[i]))
-            p[(*made)++] = pattern_of(f, a, usual);
+            NEXT_SLOT(p, *made, count * (aliases + 2)) = pattern_of(f, a, usual);
         if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT && names_container_port(f, &p[*made - 1]))
             p[(*made)++] = (struct pattern){.kind = PATTERN_PORT, .port = f->service->port};
         for (size_t k = 0; next_alias(f, a, values[i], k, &alias); k++) {
