@@ -2,14 +2,13 @@
 
 #include "mesh/analysis/access_parts.h"
 #include "mesh/format/json.h"
-#include "mesh/kinds/authorization_policy.h"
-#include "mesh/kinds/site.h"
 
 /* How the documents of a kind are judged. Without a row, every change of them can give access.
  * Fields are paths within the spec, without the indexes of lists, with blanks between them. */
 struct access_rule {
     bool may_create, may_delete; /* that gives no access */
     bool has_selected_labels;    /* other documents select it by its labels */
+    bool goes_with_site;         /* it concerns only the visitors of the site in its label */
     const char *ignored;         /* fields without a bearing on access */
     const char *named;           /* lists whose items count only if more than a name is left */
     const char *may_shrink;      /* lists of what is admitted */
@@ -186,50 +185,6 @@ static bool settings_differ(struct access_versions *v)
 
 /* ---- AuthorizationPolicy ---- */
 
-void access_others_add(struct access_others *others, const struct object *o)
-{
-    const struct authorization_policy *p = o->spec;
-    struct buf key;
-
-    if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY || p->action != AUTHZ_ALLOW ||
-        authorization_is_dry_run(o) || policy_target_at(&p->target, 0) ||
-        labels_get(&o->meta.labels, STR(SITE_LABEL)).n)
-        return;
-    buf_init(&key, SIZE_MAX);
-    buf_add(&key, o->meta.ns);
-    for (size_t i = 0; i < p->target.selector.labels.count; i++) {
-        const struct label *l = &p->target.selector.labels.items[i];
-
-        buf_printf(&key, "\n%.*s=%.*s", STR_ARG(l->key), STR_ARG(l->value));
-    }
-    map_put(&others->guarded, buf_str(&key), others);
-    buf_done(&key);
-}
-
-void access_others_done(struct access_others *others)
-{
-    map_done(&others->guarded);
-}
-
-/* Does another ALLOW policy apply to all workloads of the former version? */
-static bool stays_guarded(const struct access_versions *v)
-{
-    const struct str ns = node_text(v->from_metadata, "namespace");
-    struct buf key;
-    bool stays;
-
-    if (!v->others || node_path(v->from, "targetRef") || node_path(v->from, "targetRefs"))
-        return false;
-    buf_init(&key, SIZE_MAX);
-    buf_add(&key, ns);
-    for (const struct node *n = node_first(v->from, "selector.matchLabels"); n; n = n->next)
-        buf_printf(&key, "\n%.*s=%.*s", STR_ARG(n->key), STR_ARG(n->text));
-    stays = map_get(&v->others->guarded, buf_str(&key)) || map_get(&v->others->guarded, ns) ||
-            map_get(&v->others->guarded, v->others->root_namespace);
-    buf_done(&key);
-    return stays;
-}
-
 static bool is_enforced(const struct node *spec, const struct node *metadata)
 {
     const struct node *dry_run =
@@ -262,9 +217,11 @@ static bool policy_opens(struct access_versions *v)
     if (had && has && is_same_at(v, "action") && is_same_at(v, "provider") &&
         is_same_at(v, "selector") && is_same_at(v, "targetRef") && is_same_at(v, "targetRefs"))
         return allows(v->to) ? !rules_cover(v, v->from, v->to) : !rules_cover(v, v->to, v->from);
-    if (has && allows(v->to) && node_first(v->to, "rules"))
+    if (has && allows(v->to) && node_first(v->to, "rules") && !access_was_unguarded(v))
         return true;
-    return had && (allows(v->from) ? !stays_guarded(v) : node_first(v->from, "rules") != NULL);
+    if (had && allows(v->from))
+        return !access_stays_guarded(v);
+    return had && node_first(v->from, "rules") && !access_site_goes(v);
 }
 
 /* ---- other kinds ---- */
@@ -375,11 +332,12 @@ static const struct access_rule rules[KIND_COUNT] = {
         .opens = credential_opens},
     [KIND_IDENTITY_PROVIDER] = {.may_delete = true, .may_vanish = "hosts operators"},
     [KIND_RATE_LIMIT] = {
-        .may_create = true, .ignored = "limits.status limits.responseHeaders",
+        .may_create = true, .goes_with_site = true,
+        .ignored = "limits.status limits.responseHeaders",
         .may_grow = "limits", .may_fall = "limits.requests limits.burst"},
     [KIND_SIDECAR] = {.ignored = "inboundConnectionPool ingress.connectionPool"},
     [KIND_GATEWAY] = {
-        .may_delete = true, .ignored = "servers.name servers.port.name",
+        .may_delete = true, .goes_with_site = true, .ignored = "servers.name servers.port.name",
         .may_shrink = "servers servers.hosts", .opens = gateway_opens},
     [KIND_KUBERNETES_GATEWAY] = {.may_delete = true, .may_shrink = "listeners"},
     [KIND_REFERENCE_GRANT] = {.may_delete = true, .may_shrink = "from to"},
@@ -389,12 +347,13 @@ static const struct access_rule rules[KIND_COUNT] = {
                    "http.route.weight http.route.destination.subset http.route.headers.response "
                    "tcp.route.weight tcp.route.destination.subset "
                    "tls.route.weight tls.route.destination.subset",
-        .opens = access_virtual_service_opens},
+        .goes_with_site = true, .opens = access_virtual_service_opens},
     [KIND_HTTP_ROUTE] = ROUTE_RULE,
     [KIND_GRPC_ROUTE] = ROUTE_RULE,
     [KIND_TLS_ROUTE] = ROUTE_RULE,
     [KIND_TCP_ROUTE] = ROUTE_RULE,
-    [KIND_DESTINATION_RULE] = {.may_shrink = "exportTo", .opens = destination_rule_opens},
+    [KIND_DESTINATION_RULE] = {
+        .goes_with_site = true, .may_shrink = "exportTo", .opens = destination_rule_opens},
     [KIND_SERVICE_ENTRY] = {
         .may_delete = true, .ignored = "endpoints.weight endpoints.locality",
         .may_shrink = "hosts addresses ports endpoints exportTo", .opens = service_entry_opens},
@@ -454,7 +413,8 @@ bool access_change_can_open(const struct access_others *others, struct str kind,
     opens = !k || !read_version(&v, from, &v.from_metadata, &v.from) ||
             !read_version(&v, to, &v.to_metadata, &v.to) ||
             (v.from && v.to && settings_differ(&v)) ||
-            (v.rule->opens ? v.rule->opens : fields_open)(&v);
+            (!(v.rule->goes_with_site && access_site_goes(&v)) &&
+             (v.rule->opens ? v.rule->opens : fields_open)(&v));
     rule_cover_done(&v.cover);
     arena_done(&a);
     return opens;

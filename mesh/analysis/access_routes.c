@@ -3,6 +3,7 @@
  * At a gateway, it also counts where a rule leads and what it does to a request. A caller inside
  * the mesh could send such a request there itself. */
 #include "mesh/analysis/access_parts.h"
+#include "mesh/base/bounded.h"
 
 struct rule {
     const struct node *match;   /* NULL: all requests */
@@ -46,6 +47,28 @@ static bool aborts_all(const struct node *rule)
     return node_path(rule, "fault.abort") && (percent.n == 0 || str_eq(percent, STR("100")));
 }
 
+static bool is_one_path(const struct node *match)
+{
+    return match->count == 1 &&
+           (node_path(match, "uri.exact") || str_eq(node_text(match, "path.type"), STR("Exact")));
+}
+
+/* A redirect of single pages tells everybody where they have moved. One of a whole prefix, or for
+ * some callers, may be what keeps them out. */
+static bool moves_pages(const struct node *rule)
+{
+    const struct node *match = node_first(rule, node_path(rule, "match") ? "match" : "matches"),
+                      *filter = node_first(rule, "filters");
+
+    while (filter && !node_path(filter, "requestRedirect"))
+        filter = filter->next;
+    if (!match || !(filter || node_path(rule, "redirect")))
+        return false;
+    while (match && is_one_path(match))
+        match = match->next;
+    return !match;
+}
+
 static struct rule read_rule(const struct node *rule, bool is_at_gateway, struct arena *a)
 {
     struct node *effects = node_new(a, NODE_MAP);
@@ -73,10 +96,15 @@ static struct rule_list read_rules(const struct node *spec, const char *member, 
                                    struct arena *a)
 {
     const struct node *rules = node_path(spec, member);
-    struct rule_list l = {.count = rules ? rules->count : 0};
-    struct rule *r = l.items = ARENA_ARRAY(a, l.count + 1, struct rule);
+    const size_t room = rules ? rules->count : 0;
+    struct rule_list l = {.items = ARENA_ARRAY(a, room + 1, struct rule)};
 
-    for (const struct node *n = node_first(spec, member); n; n = n->next, r++) {
+    for (const struct node *n = node_first(spec, member); n; n = n->next) {
+        struct rule *r;
+
+        if (is_at_gateway && moves_pages(n))
+            continue;
+        r = &NEXT_SLOT(l.items, l.count, room);
         *r = read_rule(n, is_at_gateway, a);
         l.has_refusal = l.has_refusal || r->refuses;
         if (!l.catch_all && !r->match)

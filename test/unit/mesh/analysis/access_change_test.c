@@ -90,6 +90,18 @@ static const struct {
      FORTH},
     {"vs", NULL, MESH("{directResponse: {status: 200}}"), NEITHER},
     {"vs", NULL, SITE("{redirect: {uri: /login}}"), BACK},
+    {"vs", SITE("{" TO("web") "}"),
+     SITE("{match: [{uri: {exact: /old}}], redirect: {uri: /new}}, {" TO("web") "}"), NEITHER},
+    {"vs", SITE("{" TO("web") "}"),
+     SITE("{" AT("/admin") "redirect: {uri: /login}}, {" TO("web") "}"), BACK},
+    {"vs", SITE("{" TO("web") "}"),
+     SITE("{match: [{uri: {exact: /a}, withoutHeaders: {cookie: {}}}], redirect: {uri: /login}}, "
+          "{" TO("web") "}"),
+     BACK},
+    {"httproute", ROUTE("{" BACKEND("web") "}"),
+     ROUTE("{matches: [{path: {type: Exact, value: /old}}], filters: [{type: RequestRedirect, "
+           "requestRedirect: {hostname: b.test}}]}, {" BACKEND("web") "}"),
+     NEITHER},
     {"vs", NULL, SITE("{" TO("web") "}"), FORTH},
     {"vs", MESH("{" TO("web") "}"), "gateways: [mesh, edge], " MESH("{" TO("web") "}"), FORTH},
     {"vs", SITE(FORBIDDEN ", {" TO("web") "}"),
@@ -236,6 +248,71 @@ TEST(an_allow_policy_may_go_if_another_guards_its_workloads)
         CHECK_INT(
             access_change_can_open(&o, str_from(k->name), stored(k, WEB FROM("a"), &a), STR_NONE),
             others[i].opens);
+        access_others_done(&o);
+    }
+    arena_done(&a);
+}
+
+TEST(the_first_allow_policy_of_its_workloads_gives_no_access)
+{
+    static const struct {
+        const char *former;
+        bool opens;
+    } formers[] = {
+        {"selector: {matchLabels: {app: db}}", false},
+        {"|namespace: elsewhere", false},
+        {WEB "action: DENY, " FROM("b"), false},
+        {WEB FROM("b") "|annotations: {istio.io/dry-run: 'true'}", false},
+        {WEB FROM("b"), true},
+        {"selector: {matchLabels: {app: web, version: v1}}", true},
+        {"selector: {matchLabels: {version: v1}}", true},
+        {"targetRefs: [{kind: Service, group: '', name: web}]", true},
+        {"", true},
+        {"|namespace: istio-system", true},
+    };
+    const struct kind *k = kind_get(KIND_AUTHORIZATION_POLICY);
+    struct arena a;
+
+    arena_init(&a);
+    for (size_t i = 0; i < COUNT(formers); i++) {
+        struct access_others o = {.root_namespace = STR("istio-system"), .arena = &a};
+
+        access_others_add_former(&o, decode(k, formers[i].former, &a));
+        CHECK_INT(
+            access_change_can_open(&o, str_from(k->name), STR_NONE, stored(k, WEB FROM("a"), &a)),
+            formers[i].opens);
+        access_others_done(&o);
+    }
+    arena_done(&a);
+}
+
+TEST(a_restriction_may_go_with_its_site_unless_its_hosts_stay_served)
+{
+#define OF_SITE "|labels: {weft/site: a}"
+    static const struct {
+        const char *remaining;
+        bool opens;
+    } gateways[] = {
+        {SERVERS(SERVER("b.x.test", "SIMPLE")), false},
+        {SERVERS(SERVER("b.x.test", "SIMPLE")) OF_SITE, true},
+        {SERVERS(SERVER("a.x.test", "SIMPLE")), true},
+        {SERVERS(SERVER("'*.x.test'", "SIMPLE")), true},
+        {SERVERS(SERVER("'./*'", "SIMPLE")), true},
+    };
+    const struct kind *k = kind_get(KIND_AUTHORIZATION_POLICY), *gateway = kind_get(KIND_GATEWAY);
+    struct arena a;
+
+    arena_init(&a);
+    for (size_t i = 0; i < COUNT(gateways); i++) {
+        const struct str policy =
+            stored(k, "action: CUSTOM, provider: {credentialName: staff}, rules: [{}]" OF_SITE, &a);
+        struct access_others o = {.root_namespace = STR("istio-system"), .arena = &a};
+
+        access_others_add_former(
+            &o, decode(gateway, SERVERS(SERVER("a.x.test", "SIMPLE")) OF_SITE, &a));
+        access_others_add(&o, decode(gateway, gateways[i].remaining, &a));
+        CHECK_INT(access_change_can_open(&o, str_from(k->name), policy, STR_NONE),
+                  gateways[i].opens);
         access_others_done(&o);
     }
     arena_done(&a);
