@@ -194,7 +194,7 @@ static int order_restored(struct order *o)
     return -1;
 }
 
-static int take_back(const struct args *a, const char *verb, bool opens_access)
+static int take_back(const struct args *a, const char *verb)
 {
     int64_t ignored;
     struct order o;
@@ -204,7 +204,7 @@ static int take_back(const struct args *a, const char *verb, bool opens_access)
         return command_usage_error("a revision is a number; weft history lists them");
     order_init(&o, a, "POST");
     buf_printf(&o.path, "/v1/revisions/%s/%s", a->rest[0], verb);
-    if (opens_access)
+    if (args_has(a, "open-access"))
         get_add_query(&o.path, "openAccess", STR("true"));
     if (a->rest_count > 1)
         code = order_restored(&o);
@@ -217,12 +217,12 @@ static int take_back(const struct args *a, const char *verb, bool opens_access)
 
 static int rollback_run(const struct args *a)
 {
-    return take_back(a, "rollback", args_has(a, "open-access"));
+    return take_back(a, "rollback");
 }
 
 static int revert_run(const struct args *a)
 {
-    return take_back(a, "revert", false);
+    return take_back(a, "revert");
 }
 
 /* Returns -1, or an exit code. */
@@ -422,6 +422,7 @@ static const struct flag rollback_flags[] = {
     CHANGE_FLAGS};
 static const struct flag revert_flags[] = {
     {"namespace", 'n', FLAG_TEXT, "NAME", "Take back only the documents of this namespace."},
+    {"open-access", 0, FLAG_SWITCH, NULL, "Also give access that a later revision took away."},
     CHANGE_FLAGS};
 
 const struct command change_commands[] = {
@@ -476,7 +477,9 @@ const struct command change_commands[] = {
      rollback_flags, COUNT(rollback_flags), 1, 3, rollback_run},
     {"revert", "REVISION [KIND/NAME] [flags]", "Take back one revision, and keep the later ones.",
      "The result is a new revision. If a later revision has changed one of the documents again, "
-     "the command changes nothing. Credentials and namespaces are treated as by weft rollback.\n\n"
+     "the command changes nothing. It also stops if it can give access to workloads from which a "
+     "later revision took access away, and lists that revision. Credentials and namespaces are "
+     "treated as by weft rollback.\n\n"
      "  weft revert 42 --dry-run\n  weft revert 42 --wait\n  weft revert 42 vs/reviews",
      revert_flags, COUNT(revert_flags), 1, 3, revert_run},
 };

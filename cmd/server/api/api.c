@@ -296,7 +296,8 @@ const struct api_route api_routes[] = {
      .summary = "Take back one revision, and keep the later ones", .query = api_revert_query,
      .has_findings = true,
      .details = "This makes a new revision. `namespace`, or `kind` and `name`, take back only a "
-                "part. 409 if a later revision has changed one of the documents."},
+                "part. 409 if a later revision has changed one of the documents, or took away "
+                "access that this could give."},
     {"POST", "/v1/revisions/{revision}/confirm", ACCESS_EDIT, api_confirm,
      .summary = "Keep a revision that awaits confirmation",
      .details = "An editor needs the namespace `*`."},

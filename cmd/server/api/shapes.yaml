@@ -87,7 +87,7 @@ Change:
   dryRun: boolean
   confirmBy?: time
   held?: string. Why no host gets the revision yet, after a restore.
-  opensAccess?: boolean. The rollback needs `openAccess`; `warnings` say why.
+  opensAccess?: boolean. The rollback or revert needs `openAccess`; `warnings` say why.
   results: DocumentResult[]
   warnings?: Finding[]
   refused?: RefusedCallers

@@ -1,6 +1,7 @@
 #include "cmd/server/change/reopening.h"
 
 #include "cmd/server/change/restored.h"
+#include "cmd/server/publish/publish.h"
 #include "mesh/analysis/access_change.h"
 #include "mesh/base/bounded.h"
 #include "mesh/kinds/kinds.h"
@@ -207,6 +208,17 @@ static enum change_outcome conclude(struct change *x, struct reopening *r)
     return CHANGE_DONE;
 }
 
+void reopening_find_others(const struct change *x, struct access_others *out)
+{
+    size_t count;
+    struct object *const *all = publish_objects(x->to->server->publish, &count);
+
+    change_find_others(x, out);
+    out->arena = x->arena;
+    for (size_t i = 0; i < count; i++)
+        access_others_add_former(out, all[i]);
+}
+
 static bool needs_no_check(const struct change *x)
 {
     return x->restore < 0 || x->reverts || x->restore + 1 >= x->result->revision ||
@@ -224,7 +236,7 @@ enum change_outcome reopening_step(struct change *x)
         *r = (struct reopening){.revision = x->restore + 1};
         arena_init(&r->scratch);
         findings_init(&r->listed, x->arena);
-        change_find_others(x, &r->others);
+        reopening_find_others(x, &r->others);
     }
     judge_documents(x, r);
     if (r->judged < x->comparison.count)

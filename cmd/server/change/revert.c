@@ -1,8 +1,15 @@
 #include "cmd/server/change/revert.h"
 
+#include "cmd/server/change/reopening.h"
 #include "cmd/server/change/restored.h"
 #include "cmd/server/change/unconfirmed.h"
 #include "mesh/analysis/access_change.h"
+#include "mesh/analysis/access_reach.h"
+#include "mesh/base/bounded.h"
+#include "mesh/schema/namespace_list.h"
+
+#define LISTED_MAX      20u
+#define COMPARISONS_MAX 100000u /* of two changes; further ones are taken to overlap */
 
 static void report_changed_again(struct change *x, const struct revision_object *o,
                                  const struct revision_object *stored)
@@ -46,94 +53,218 @@ static void take_back_part(struct change *x, const struct access_others *others,
         .kind = o->kind, .ns = o->ns, .name = o->name, .object = text, .file = o->file};
 }
 
-static bool is_policy(const struct revision_object *o)
+/* ---- later revisions that took access away ---- */
+
+/* A change of one document. */
+struct step {
+    struct access_reach from, to;
+};
+
+struct opening {
+    struct step step;
+    const struct revision_pair *pair;
+    bool crosses; /* a later revision took access away from the same workloads */
+};
+
+struct crossings {
+    struct change *x;
+    bool is_quiet;                /* the documents are left alone, and nothing is listed */
+    struct access_others lasting; /* the policies that no later revision has changed */
+    struct opening *openings;
+    size_t count, comparisons, listed;
+};
+
+static struct step read_step(struct str kind, struct str from, struct str to, struct arena *a)
 {
-    return str_eq(o->kind, STR("AuthorizationPolicy"));
+    return (struct step){access_reach_read(kind, from, a), access_reach_read(kind, to, a)};
 }
 
-/* Add the policies that later revisions have changed or deleted, as they were. */
-static int add_former_policies(struct change *x, struct access_others *others, struct err *err)
+static bool steps_overlap(const struct step *a, const struct step *b, struct str root)
 {
-    struct revisions *r = x->to->server->revisions;
-    struct revision_comparison c;
-    bool is_done = false;
-    size_t policies = 0;
+    return access_reach_overlaps(&a->from, &b->from, root) ||
+           access_reach_overlaps(&a->from, &b->to, root) ||
+           access_reach_overlaps(&a->to, &b->from, root) ||
+           access_reach_overlaps(&a->to, &b->to, root);
+}
 
-    for (size_t i = 0; i < x->comparison.count; i++)
-        policies += is_policy(&x->comparison.pairs[i].after);
-    if (policies == 0)
-        return 0;
-    if (revision_compare_begin(r, x->restore + 1, revision_current(r), x->arena, &c, err))
-        return -1;
-    while (!is_done) {
-        if (revision_compare_step(r, &c, &is_done, err))
-            return -1;
+static bool ends_guard(const struct step *s)
+{
+    return s->from.guards && !s->to.guards;
+}
+
+/* `revision` is 0 if it is not known. An editor hears only of those in their namespaces. */
+static void list(struct crossings *c, int64_t revision, const struct revision_object *later,
+                 const struct revision_object *o)
+{
+    struct change *x = c->x;
+    const bool stops = !x->dry_run && !x->opens_access,
+               is_named =
+                   revision &&
+                   namespace_list_allows(
+                       x->namespaces, namespace_of_document(later->kind, later->ns, later->name));
+    const struct str who = is_named ? change_name_revision(x, revision) : STR("a later revision");
+
+    findings_add(stops ? &x->result->conflicts : &x->findings, stops ? FIND_CONFLICT : FIND_WARNING,
+                 stops ? SEVERITY_ERROR : SEVERITY_WARNING,
+                 "the revert can give access that %.*s took away, through %.*s %.*s%s%.*s",
+                 STR_ARG(who), STR_ARG(o->kind), STR_ARG(o->ns), o->ns.n ? "/" : "",
+                 STR_ARG(o->name));
+    x->result->opens_access = true;
+    if (stops && x->result->refusal.n == 0)
+        x->result->refusal = STR("this revert could undo what a later revision took away; nothing "
+                                 "was changed\n  to let those callers in, add --open-access");
+}
+
+/* Without another ALLOW policy, the one that the revert removes may have become the last. */
+static void examine_later(struct crossings *c, int64_t revision, const struct revision_pair *p,
+                          struct arena *a)
+{
+    const struct step later = read_step(p->after.kind, p->before.object, p->after.object, a);
+    const bool restricts =
+        access_change_can_open(&c->lasting, p->after.kind, p->after.object, p->before.object);
+    bool is_listed = c->is_quiet || c->listed >= LISTED_MAX;
+
+    if (!restricts && !ends_guard(&later))
+        return;
+    for (struct opening *o = c->openings; o < c->openings + c->count; o++) {
+        if ((o->crosses && is_listed) || (!restricts && !ends_guard(&o->step)) ||
+            (c->comparisons++ < COMPARISONS_MAX &&
+             !steps_overlap(&o->step, &later, c->lasting.root_namespace)))
+            continue;
+        o->crosses = true;
+        if (!is_listed) {
+            list(c, revision, &p->after, &o->pair->after);
+            c->listed++;
+        }
+        is_listed = true;
     }
-    for (size_t i = 0; i < c.count; i++) {
-        const struct revision_object *o = &c.pairs[i].before;
-        struct object_list list = {0};
-        struct findings ignored;
+}
 
-        findings_init(&ignored, x->arena);
-        if (is_policy(o) && o->object.n && o->revision <= x->restore &&
-            documents_parse(o->object, o->file, SYNTAX_JSON, x->arena, &list, &ignored) == 0 &&
-            list.count == 1)
-            access_others_add(others, list.items[0]);
+static int examine_revisions(struct crossings *c, int64_t from, int64_t to, struct err *err)
+{
+    struct revisions *r = c->x->to->server->revisions;
+    struct revision_comparison changes;
+    bool is_done = false;
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    rc = revision_compare_begin(r, from, to, &a, &changes, err);
+    while (rc == 0 && !is_done)
+        rc = revision_compare_step(r, &changes, &is_done, err);
+    for (size_t i = 0; rc == 0 && i < changes.count; i++)
+        examine_later(c, to == from + 1 ? to : 0, &changes.pairs[i], &a);
+    arena_done(&a);
+    return rc;
+}
+
+/* The revisions beyond the limit are examined as one. */
+static int examine_history(struct crossings *c, struct err *err)
+{
+    struct change *x = c->x;
+    const struct revisions *r = x->to->server->revisions;
+    const int64_t reverted = x->restore + 1, head = revision_current(r);
+    const struct revision_object **policies;
+    const size_t count =
+        revision_list(r, STR("AuthorizationPolicy"), STR_NONE, x->arena, &policies);
+
+    for (size_t i = 0; i < count; i++) {
+        if (policies[i]->revision <= reverted)
+            access_others_add(&c->lasting, access_others_decode(policies[i]->kind,
+                                                                policies[i]->object, x->arena));
+    }
+    for (int64_t from = reverted, to; from < head; from = to) {
+        to = from < reverted + REOPENING_REVISIONS ? from + 1 : head;
+        if (examine_revisions(c, from, to, err))
+            return -1;
     }
     return 0;
 }
 
-/* An ALLOW policy that was one among several may have become the last. Without it, those whom the
- * later revision has shut out would be let in, and everybody else. */
-static bool has_become_last(const struct access_others *now, const struct access_others *then,
-                            const struct revision_pair *p)
-{
-    const struct revision_object *o = &p->after;
+/* ---- the documents ---- */
 
-    return is_policy(o) && access_change_can_open(now, o->kind, p->before.object, o->object) &&
-           !access_change_can_open(then, o->kind, p->before.object, o->object);
+static struct str present_of(const struct change *x, const struct revision_object *o)
+{
+    const struct revision_object *stored =
+        revision_get(x->to->server->revisions, o->kind, o->ns, o->name);
+
+    return stored ? stored->object : STR_NONE;
 }
 
-static void report_last_policy(struct change *x, const struct revision_object *o)
+/* A document may be left alone. So a restored policy does not count as a guard, and a Gateway that
+ * was changed again counts in both versions. */
+static void find_others(const struct change *x, struct access_others *out)
 {
-    findings_add(&x->result->conflicts, FIND_CONFLICT, SEVERITY_ERROR,
-                 "%.*s %.*s/%.*s has since become the last ALLOW policy of its workloads, so "
-                 "everybody could call them without it",
-                 STR_ARG(o->kind), STR_ARG(o->ns), STR_ARG(o->name))
-        ->hint = STR("remove its rules with weft edit, or delete it with weft delete");
+    reopening_find_others(x, out);
+    for (size_t i = 0; i < x->comparison.count; i++) {
+        const struct revision_pair *p = &x->comparison.pairs[i];
+        const struct str kind = p->after.kind, present = present_of(x, &p->after);
+
+        if (str_eq(kind, STR("AuthorizationPolicy")))
+            continue;
+        access_others_add(out, access_others_decode(kind, p->after.object, x->arena));
+        if (!str_eq(present, p->before.object))
+            access_others_add(out, access_others_decode(kind, present, x->arena));
+    }
+}
+
+static void rebase_document(struct crossings *c, const struct access_others *others,
+                            struct revision_pair *p, bool is_unconfirmed)
+{
+    struct change *x = c->x;
+    const struct revision_object *o = &p->after;
+    const struct str present = present_of(x, o);
+
+    if (str_eq(present, o->object))
+        return;
+    if (str_eq(present, p->before.object)) {
+        if (access_change_can_open(others, o->kind, present, o->object))
+            NEXT_SLOT(c->openings, c->count, x->comparison.count) = (struct opening){
+                .step = read_step(o->kind, present, o->object, x->arena), .pair = p};
+    } else if (is_unconfirmed) {
+        take_back_part(x, others, p, present);
+    } else {
+        report_changed_again(x, o, revision_get(x->to->server->revisions, o->kind, o->ns, o->name));
+    }
+}
+
+static void keep_changes(const struct crossings *c)
+{
+    struct revision_comparison *all = &c->x->comparison;
+    const struct opening *o = c->openings;
+    size_t count = 0;
+
+    for (size_t i = 0; i < all->count; i++) {
+        const struct revision_pair *p = &all->pairs[i];
+        bool stays = false;
+
+        if (o < c->openings + c->count && o->pair == p)
+            stays = o++->crosses && c->is_quiet;
+        if (stays)
+            warn_of_remainder(c->x, &p->after);
+        else if (!str_eq(present_of(c->x, &p->after), p->after.object))
+            NEXT_SLOT(all->pairs, count, all->count) = *p;
+    }
+    all->count = count;
 }
 
 int revert_rebase(struct change *x, bool is_unconfirmed, struct err *err)
 {
-    struct revision_comparison *c = &x->comparison;
-    struct access_others now, then;
-    size_t count = 0;
-    int rc;
+    struct crossings c = {
+        .x = x,
+        .is_quiet = is_unconfirmed && !x->opens_access,
+        .lasting.root_namespace = str_from(x->to->server->settings.root_namespace),
+        .openings = ARENA_ARRAY(x->arena, x->comparison.count + 1, struct opening)};
+    struct access_others others;
+    int rc = 0;
 
-    change_find_others(x, &now);
-    change_find_others(x, &then);
-    rc = add_former_policies(x, &then, err);
-    for (size_t i = 0; rc == 0 && i < c->count; i++) {
-        struct revision_pair *p = &c->pairs[i];
-        const struct revision_object *stored =
-            revision_get(x->to->server->revisions, p->after.kind, p->after.ns, p->after.name);
-        const struct str present = stored ? stored->object : STR_NONE;
-
-        if (str_eq(present, p->after.object))
-            continue;
-        if (str_eq(present, p->before.object) && has_become_last(&now, &then, p)) {
-            (is_unconfirmed ? warn_of_remainder : report_last_policy)(x, &p->after);
-            continue;
-        }
-        if (!str_eq(present, p->before.object) && is_unconfirmed)
-            take_back_part(x, &now, p, present);
-        else if (!str_eq(present, p->before.object))
-            report_changed_again(x, &p->after, stored);
-        if (!str_eq(present, p->after.object))
-            c->pairs[count++] = *p;
-    }
-    c->count = count;
-    access_others_done(&now);
-    access_others_done(&then);
+    find_others(x, &others);
+    for (size_t i = 0; i < x->comparison.count; i++)
+        rebase_document(&c, &others, &x->comparison.pairs[i], is_unconfirmed);
+    if (c.count > 0 && x->result->conflicts.errors == 0)
+        rc = examine_history(&c, err);
+    keep_changes(&c);
+    access_others_done(&others);
+    access_others_done(&c.lasting);
     return rc;
 }

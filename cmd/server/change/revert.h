@@ -1,7 +1,8 @@
 /* Take back a revision that others have followed.
  *
- * A document is in conflict if a later revision has changed it again, or has made it the last ALLOW
- * policy of its workloads. An unconfirmed revision has no conflicts (unconfirmed.h).
+ * A document is in conflict if a later revision has changed it again. Unless it is told to open
+ * access, a revert also stops if it can give access to workloads from which a later revision took
+ * access away. The undo of an unconfirmed revision leaves such a document alone (unconfirmed.h).
  */
 #pragma once
 

@@ -30,10 +30,22 @@ static bool takes_access_away(const struct change *x)
     struct access_others others = {.root_namespace = str_from(s->settings.root_namespace)};
     size_t count;
     struct object *const *all = publish_objects(s->publish, &count);
+    struct map changed = {0};
     bool does = false;
 
-    for (size_t i = 0; i < count; i++)
+    /* The question is about the reverse change, which starts from the result of this one. */
+    others.arena = x->arena;
+    for (size_t i = 0; i < x->objects.count; i++) {
+        map_put(&changed, object_label(x->arena, &x->objects.items[i]->meta), &others);
+        if (!change_deletes(x, i))
+            access_others_add_former(&others, x->objects.items[i]);
+    }
+    for (size_t i = 0; i < count; i++) {
         access_others_add(&others, all[i]);
+        if (!map_get(&changed, object_label(x->arena, &all[i]->meta)))
+            access_others_add_former(&others, all[i]);
+    }
+    map_done(&changed);
     for (size_t i = 0; i < x->result->count && !does; i++) {
         const struct revision_change *c = &x->result->changes[i];
         const struct revision_object *stored = stored_of(x, i);

@@ -2,7 +2,8 @@
  *
  * A later change could depend on what is about to be undone, so it is refused, unless it can take
  * access away. The undo then takes back only its own revision. A document that both have
- * changed stays as it is if the undo could give access there.
+ * changed stays as it is if the undo could give access there. So does one that could give access
+ * to workloads from which the later change took it away (revert.h).
  */
 #pragma once
 

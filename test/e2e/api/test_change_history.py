@@ -211,7 +211,7 @@ def test_wait_fails_if_the_change_is_taken_back(clean):
             with ThreadPoolExecutor() as pool:
                 waiting = pool.submit(apply, m, deny("/b"), "--wait", code=5)
                 wait_until("the change is stored", lambda before=before: m.revision() > before)
-                apply(m, deny(f"/{before}", "unrelated"))
+                apply(m, deny(f"/{before}", "unrelated", app="client"))
                 then(before)
                 stderr = waiting.result().stderr
                 assert words in stderr and f"weft show {before + 3}" in stderr

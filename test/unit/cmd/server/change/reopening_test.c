@@ -133,6 +133,70 @@ TEST(a_revert_names_the_revision_that_is_in_its_way)
     server_close(&m);
 }
 
+#define FOR_APP(name, app, callers)                                                                \
+    SECURITY("AuthorizationPolicy", IN("shop", name),                                              \
+             "{selector: {matchLabels: {app: " app "}}, "                                          \
+             "rules: [{from: [{source: {namespaces: [" callers "]}}]}]}")
+
+static void delete_policy(struct server_world *m, const char *name, int64_t status)
+{
+    team_call(m, SENDER_ROOT, "DELETE",
+              arena_printf(&m->w.arena, "/v1/namespaces/shop/ap/%s", name).p, NULL, status);
+}
+
+TEST(a_rollback_brings_back_the_only_allow_policy)
+{
+    for (int has_other = 0; has_other < 2; has_other++) {
+        struct server_world m;
+
+        server_open(&m);
+        server_apply(&m, FOR_APP("pay", "pay", "api") FOR_APP("web", "web", "api"));
+        if (has_other)
+            server_apply(&m, FOR_APP("more", "pay", "other"));
+        delete_policy(&m, "pay", 200);
+        server_apply(&m, ROUTE("1s"));
+        post(&m, has_other ? "2/rollback" : "1/rollback", has_other ? 409 : 200);
+        CHECK_INT(names_caller(&m, "api"), !has_other);
+        server_close(&m);
+    }
+}
+
+TEST(a_revert_stops_at_a_later_revocation_for_the_same_workloads)
+{
+    static const struct {
+        const char *later;
+        bool stops;
+    } rows[] = {
+        {FOR_APP("pay", "pay", "api"), true},
+        {POLICY_IN("istio-system", "DENY", "other"), true},
+        {FOR_APP("pay", "pay", "api, other, more"), false},
+        {FOR_APP("web", "web", "api"), false},
+        {POLICY_IN("bank", "DENY", "other"), false},
+        {STAFF(USER("ann")), false},
+        {ROUTE("1s"), false},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct server_world m;
+        struct response r;
+
+        server_open(&m);
+        server_apply(&m,
+                     FOR_APP("pay", "pay", "api, other") FOR_APP("twin", "pay", "other")
+                         FOR_APP("web", "web", "api, other") STAFF(USER("ann") "," USER("bob")));
+        delete_policy(&m, "twin", 200);
+        server_apply(&m, rows[i].later);
+        r = post(&m, "2/revert?dryRun", 200);
+        CHECK_INT(node_is_true(r.body, "opensAccess"), rows[i].stops);
+        r = post(&m, "2/revert", rows[i].stops ? 409 : 200);
+        CHECK_INT(text_has(r.text, "access that revision 3 (alice"), rows[i].stops);
+        CHECK_INT(has(&m, "AuthorizationPolicy", "twin", "other"), !rows[i].stops);
+        post(&m, "2/revert?openAccess=true", 200);
+        CHECK(has(&m, "AuthorizationPolicy", "twin", "other"));
+        server_close(&m);
+    }
+}
+
 TEST(an_editor_takes_back_and_hears_of_only_its_own_documents)
 {
     struct server_world m;
@@ -267,8 +331,23 @@ TEST(a_policy_stays_if_a_revocation_has_made_it_the_last)
     apply_unconfirmed(&m, more);
     team_call(&m, SENDER_ROOT, "DELETE", "/v1/namespaces/shop/ap/pay", NULL, 200);
     await_undo(&m);
-    CHECK(text_has(post(&m, "2/revert", 409).text, "the last ALLOW policy"));
+    CHECK(text_has(post(&m, "2/revert", 409).text, "access that revision 3 "));
     CHECK(has(&m, "AuthorizationPolicy", "more", "other"));
+    server_close(&m);
+}
+
+TEST(an_undo_leaves_a_document_that_would_undo_a_revocation_in_another)
+{
+    struct server_world m;
+
+    server_open(&m);
+    server_apply(&m, ROUTE("1s") FOR_APP("pay", "pay", "api, other")
+                         FOR_APP("twin", "pay", "api, other") FOR_APP("web", "web", "api"));
+    apply_unconfirmed(&m, ROUTE("2s") FOR_APP("twin", "pay", "api"));
+    delete_policy(&m, "web", 409); /* the only one of its workloads, so this gives access */
+    team_apply(&m, SENDER_ROOT, FOR_APP("pay", "pay", "api"), 200);
+    await_undo(&m);
+    CHECK(has_timeout(&m, "1s") && !has(&m, "AuthorizationPolicy", "twin", "other"));
     server_close(&m);
 }
 
