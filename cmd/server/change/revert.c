@@ -228,7 +228,24 @@ static void rebase_document(struct crossings *c, const struct access_others *oth
     }
 }
 
-static void keep_changes(const struct crossings *c)
+/* Would the undo delete a Credential or IdentityProvider of a document that it leaves alone? */
+static bool is_needed(struct crossings *c, const struct revision_pair *p)
+{
+    struct access_reach deleted;
+
+    if (p->after.object.n || !str_has_word(STR("Credential IdentityProvider"), p->after.kind))
+        return false;
+    deleted = access_reach_read(p->after.kind, p->before.object, c->x->arena);
+    for (const struct opening *o = c->openings; o < c->openings + c->count; o++) {
+        if (o->crosses &&
+            (c->comparisons++ >= COMPARISONS_MAX ||
+             access_reach_overlaps(&deleted, &o->step.from, c->lasting.root_namespace)))
+            return true;
+    }
+    return false;
+}
+
+static void keep_changes(struct crossings *c)
 {
     struct revision_comparison *all = &c->x->comparison;
     const struct opening *o = c->openings;
@@ -239,8 +256,8 @@ static void keep_changes(const struct crossings *c)
         bool stays = false;
 
         if (o < c->openings + c->count && o->pair == p)
-            stays = o++->crosses && c->is_quiet;
-        if (stays)
+            stays = o++->crosses;
+        if (c->is_quiet && (stays || is_needed(c, p)))
             warn_of_remainder(c->x, &p->after);
         else if (!str_eq(present_of(c->x, &p->after), p->after.object))
             NEXT_SLOT(all->pairs, count, all->count) = *p;

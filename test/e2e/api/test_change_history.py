@@ -356,7 +356,7 @@ def test_a_change_undoes_itself_unless_it_is_confirmed(s):
     assert f"revision {waiting} is confirmed" in weft(s, "confirm").stdout
     weft(s, "delete", "ap/revocation")
 
-    apply(s, deny("/x", "lost"), "--confirm", "1s")
+    apply(s, deny("/x", "lost", app="client"), "--confirm", "1s")
     lost = s.revision()
     apply(s, deny("/y", "kept"))
     s.server_process.kill()

@@ -185,14 +185,14 @@ def test_a_bad_rule_turns_an_edge_red_the_request_names_the_line_and_a_rollback_
 
 
 def test_taking_a_change_back_undoes_only_what_the_dialog_names(shop, admin):
-    def apply(name):
-        shop.apply(BAD_RULE.replace("app: details", "app: nobody").replace("tighten", name))
+    def apply(name, app="nobody"):
+        shop.apply(BAD_RULE.replace("app: details", f"app: {app}").replace("tighten", name))
         return shop.revision()
 
     def has(name):
         return shop.api("GET", f"/v1/namespaces/default/ap/{name}")[0] == 200
 
-    own = apply("own")
+    own = apply("own", "another")
     admin.show(f"#/history/{own}")
     admin.sees("in force", "h1")
     apply("later")
@@ -216,6 +216,18 @@ def test_taking_a_change_back_undoes_only_what_the_dialog_names(shop, admin):
     admin.press_button("Roll back", "dialog")
     admin.sees(f"Revision {own + 4}", "h1")
     assert not has("later") and not has("last")
+
+    first = apply("first")
+    apply("second")
+    admin.show(f"#/history/{first}")
+    admin.press_button("Take this change back")
+    admin.sees(f"access that revision {first + 1}", "dialog")
+    admin.click("dialog [name=openAccess]")
+    admin.sees(f"weft revert {first} --open-access", "dialog")
+    admin.press_button("Take back", "dialog")
+    admin.sees(f"Revision {first + 2}", "h1")
+    assert (has("first"), has("second")) == (False, True)
+    assert shop.control.weft("delete", "ap/second").returncode == 0
 
 
 @LONG

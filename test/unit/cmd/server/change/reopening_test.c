@@ -351,6 +351,23 @@ TEST(an_undo_leaves_a_document_that_would_undo_a_revocation_in_another)
     server_close(&m);
 }
 
+TEST(an_undo_keeps_the_credential_of_a_policy_that_it_leaves_alone)
+{
+    struct server_world m;
+
+    server_open(&m);
+    server_apply(&m, ROUTE("1s") FOR_APP("pay", "pay", "api, other"));
+    apply_unconfirmed(&m, ROUTE("2s") STAFF(USER("ann"))
+                              SECURITY("AuthorizationPolicy", IN("shop", "login"),
+                                       "{selector: {matchLabels: {app: pay}}, action: CUSTOM, "
+                                       "provider: {credentialName: staff}, rules: [{}]}"));
+    team_apply(&m, SENDER_ROOT, FOR_APP("pay", "pay", "api"), 200);
+    await_undo(&m);
+    CHECK(has_timeout(&m, "1s") && has(&m, "AuthorizationPolicy", "login", "staff"));
+    CHECK(has(&m, "Credential", "staff", "ann"));
+    server_close(&m);
+}
+
 TEST(the_wait_is_read_from_the_store_also_as_an_earlier_release_wrote_it)
 {
     static const struct {
