@@ -42,7 +42,8 @@ const char *const api_put_query[] = {CHANGE_QUERY, NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
 const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace",  "kind",
                                           "name",       "openAccess", NULL};
-const char *const api_revert_query[] = {CHANGE_QUERY, "namespace", "kind", "name", NULL};
+const char *const api_revert_query[] = {CHANGE_QUERY, "namespace",  "kind",
+                                        "name",       "openAccess", NULL};
 
 enum request_state {
     REQUEST_NEW,

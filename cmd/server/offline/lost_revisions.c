@@ -16,13 +16,14 @@
 /* ---- documents that decide on access ---- */
 
 /* One of the documents may be NULL. */
-static bool may_open(const struct revision_object *restored, const struct revision_object *later)
+static bool may_open(const struct access_others *others, const struct revision_object *restored,
+                     const struct revision_object *later)
 {
     const struct str from = later ? later->object : STR_NONE,
                      to = restored ? restored->object : STR_NONE;
 
     return !str_eq(from, to) &&
-           access_change_can_open(NULL, (restored ? restored : later)->kind, from, to);
+           access_change_can_open(others, (restored ? restored : later)->kind, from, to);
 }
 
 static struct str describe(const struct revision_object *o, const char *what, struct arena *a)
@@ -37,22 +38,28 @@ static void find_openings(const struct revisions *restored, const struct revisio
     const struct revision_object **olds, **news;
     const size_t old_count = revision_list(restored, STR_NONE, STR_NONE, a, &olds),
                  new_count = revision_list(before, STR_NONE, STR_NONE, a, &news);
+    struct access_others others = {.arena = a};
 
+    for (size_t i = 0; i < old_count; i++)
+        access_others_add(&others, access_others_decode(olds[i]->kind, olds[i]->object, a));
+    for (size_t i = 0; i < new_count; i++)
+        access_others_add_former(&others, access_others_decode(news[i]->kind, news[i]->object, a));
     out->items = ARENA_ARRAY(a, old_count + new_count + 1, struct str);
     for (size_t i = 0; i < new_count; i++) {
         const struct revision_object *o = news[i],
                                      *old = revision_get(restored, o->kind, o->ns, o->name);
 
-        if (may_open(old, o))
+        if (may_open(&others, old, o))
             NEXT_SLOT(out->items, out->count, old_count + new_count) =
                 describe(o, old ? "changes back" : "is deleted", a);
     }
     for (size_t i = 0; i < old_count; i++) {
         const struct revision_object *o = olds[i];
 
-        if (!revision_get(before, o->kind, o->ns, o->name) && may_open(o, NULL))
+        if (!revision_get(before, o->kind, o->ns, o->name) && may_open(&others, o, NULL))
             NEXT_SLOT(out->items, out->count, old_count + new_count) = describe(o, "comes back", a);
     }
+    access_others_done(&others);
 }
 
 /* ---- known revisions ---- */
