@@ -280,7 +280,7 @@ def lone(m, request):
     host = m.host(f"lone-{request.param}").service("lone", 8000, protocol="tcp")
     host.settings(capture=request.param).account(AGENT, "net_admin", "net_bind_service", "net_raw")
     host.as_service = ["sh", "-c", 'mount -t cgroup2 none /sys/fs/cgroup && exec "$@"', "sh", *host.as_service]
-    m.wait_service(host.join(), "http://vault:8080/")
+    m.wait_service(host.join(services="lone,second"), "http://vault:8080/")
     return host
 
 
@@ -336,7 +336,7 @@ def test_a_person_who_leaves_at_once_is_not_the_service(m, lone):
 
 
 def test_only_default_caller_gives_people_the_identity(lone):
-    assert lone.service(f"second-{lone.name}", 8001).weft("agent", "reload").returncode == 0
+    assert lone.service("second", 8001).weft("agent", "reload").returncode == 0
     assert (lone.config / "identity.ini").exists()
     assert [calls_as(lone, user) for user in (0, PERSON)] == ["lone", "host"]
     assert lone.service("lone", 8000, protocol="tcp", default_caller="true").weft("agent", "reload").returncode == 0

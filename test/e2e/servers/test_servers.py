@@ -139,8 +139,8 @@ def test_the_port_for_servers_refuses_a_host(mesh, servers):
 def test_each_server_checks_a_request_and_its_warning_comes_once(servers):
     for server in servers:
         assert server.api("POST", "/v1/hosts/web/eject", {"dryRun": True})[0] == 422
-        status, token = server.api("POST", "/v1/tokens", {"from": ""})
-        assert (status, token["warnings"]) == (201, ["from is empty, so the token works from every address"])
+        status, token = server.api("POST", "/v1/tokens", {"labels": ""})
+        assert (status, token["warnings"]) == (201, ["labels is empty, so the token grants no label"])
 
 
 def test_any_server_takes_a_change_and_the_audit_has_its_caller(mesh, servers):
