@@ -1,13 +1,15 @@
 #include "store/records/hold_rows.h"
 
+#include "mesh/base/bounded.h"
 #include "store/records/ledger_parts.h"
 
 #define HOSTS     HOLD_PREFIX "host/"
 #define AGREEMENT HOLD_PREFIX "agreement"
+#define REVOKED   HOLD_PREFIX "revocations"
 
 static const char *const reasons[HOLD_REASONS] = {
     [HOLD_NONE] = "none",       [HOLD_AWAITED] = "awaited", [HOLD_PROVEN] = "proven",
-    [HOLD_CLAIMED] = "claimed", [HOLD_MOVED] = "moved",
+    [HOLD_CLAIMED] = "claimed", [HOLD_MOVED] = "moved",     [HOLD_REVOKED] = "revoked",
 };
 
 static struct str key_of(struct arena *a, struct str host)
@@ -24,6 +26,7 @@ struct str hold_row_encode(const struct hold_row *row, struct arena *a)
     json_cstr(w, "reason", reasons[row->reason]);
     json_int(w, "revision", row->revision);
     json_int(w, "at_ms", row->at_ms);
+    json_int(w, "revoked_ms", row->revoked_ms);
     json_str_if(w, "digest", row->digest);
     if (row->changes)
         json_node(w, "changes", row->changes);
@@ -47,6 +50,7 @@ int hold_row_decode(struct str text, struct arena *a, struct hold_row *out, stru
                              .reason = reason,
                              .revision = row_number(m, "revision"),
                              .at_ms = row_number(m, "at_ms"),
+                             .revoked_ms = row_number(m, "revoked_ms"),
                              .digest = node_text(m, "digest"),
                              .changes = node_get(m, STR("changes")),
                              .openings = node_get(m, STR("openings"))};
@@ -162,4 +166,97 @@ bool hold_agreement_covers(const struct hold_agreement *g, const struct hold_row
             return true;
     }
     return row->at_ms <= g->until_ms;
+}
+
+/* ---- revocations ---- */
+
+bool hold_revocations_have(const struct hold_revocations *r, int64_t at_ms)
+{
+    for (size_t i = 0; i < r->count; i++) {
+        if (r->times[i] == at_ms)
+            return true;
+    }
+    return at_ms <= r->until_ms;
+}
+
+void hold_revocations_add(struct hold_revocations *r, int64_t at_ms)
+{
+    size_t oldest = 0;
+
+    if (hold_revocations_have(r, at_ms))
+        return;
+    if (r->count < COUNT(r->times)) {
+        NEXT_IN(r->times, r->count) = at_ms;
+        return;
+    }
+    for (size_t i = 1; i < r->count; i++) {
+        if (r->times[i] < r->times[oldest])
+            oldest = i;
+    }
+    r->until_ms = MAX(r->until_ms, MIN(r->times[oldest], at_ms));
+    r->times[oldest] = MAX(r->times[oldest], at_ms);
+}
+
+int64_t hold_revocations_last(const struct hold_revocations *r, int64_t before_ms)
+{
+    int64_t last_ms = r->until_ms;
+
+    for (size_t i = 0; i < r->count; i++) {
+        if (r->times[i] < before_ms)
+            last_ms = MAX(last_ms, r->times[i]);
+    }
+    return last_ms;
+}
+
+int hold_revocations_read(struct store *s, struct hold_revocations *out, struct err *err)
+{
+    const struct node *times;
+    struct arena a;
+    struct node *m;
+    int64_t seq, at_ms;
+    int rc;
+
+    arena_init(&a);
+    rc = ledger_get_row(s, STR(REVOKED), "the times of revocations", &a, &m, &seq, err);
+    if (rc == 0) {
+        *out = (struct hold_revocations){.until_ms = row_number(m, "until_ms")};
+        times = node_get(m, STR("times"));
+        for (const struct node *n = times ? times->first : NULL; n; n = n->next) {
+            if (str_int(n->text, 1, INT64_MAX / 2, &at_ms))
+                hold_revocations_add(out, at_ms);
+        }
+    }
+    arena_done(&a);
+    return rc;
+}
+
+int hold_revocations_write(struct store *s, const struct hold_revocations *r, struct err *err)
+{
+    struct row_writer text;
+    struct json_writer *w = row_begin(&text, ROW_BYTES);
+    struct store_txn t;
+    int rc;
+
+    json_int(w, "until_ms", r->until_ms);
+    json_array(w, "times");
+    for (size_t i = 0; i < r->count; i++)
+        json_int(w, NULL, r->times[i]);
+    json_end(w);
+    store_txn_init(&t);
+    store_txn_put(&t, STR(REVOKED), row_end(&text, &t.arena));
+    rc = ledger_write_txn(s, &t, NULL, err);
+    store_txn_done(&t);
+    return rc;
+}
+
+int hold_revocations_carry_over(struct store *s, struct store *before, struct err *err)
+{
+    struct hold_revocations own, theirs;
+
+    if (hold_revocations_read(s, &own, err) || hold_revocations_read(before, &theirs, err))
+        return -1;
+    own.until_ms = MAX(own.until_ms, theirs.until_ms);
+    for (size_t i = 0; i < theirs.count; i++)
+        hold_revocations_add(&own, theirs.times[i]);
+    return own.count ? hold_revocations_write(s, &own, err) : 0;
 }

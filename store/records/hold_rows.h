@@ -17,6 +17,7 @@ struct ledger_audit;
 enum hold_reason {
     HOLD_NONE,    /* the row is deleted */
     HOLD_AWAITED, /* the host has not reported since a restore */
+    HOLD_REVOKED, /* its revision is known, but its stamp attests a revocation that is not */
     HOLD_PROVEN,  /* it has a revision that the history lacks, with a signed stamp */
     HOLD_CLAIMED, /* the same without a signature */
     HOLD_MOVED,   /* it has left this database for a later one, and cannot prove that */
@@ -27,6 +28,7 @@ struct hold_row {
     struct str host; /* its id */
     enum hold_reason reason;
     int64_t revision, at_ms; /* of the host's rules */
+    int64_t revoked_ms;      /* of a revocation that the server lacked at the report; 0: none */
     struct str digest;       /* of all documents of that revision; may be empty */
     /* Lists of sentences on what the server's rules would do to the host; NULL: not known. */
     const struct node *changes, *openings;
@@ -39,6 +41,16 @@ struct hold_agreement {
     int64_t *times;   /* and so are those of these times */
     size_t time_count;
     struct str epoch; /* in which all that hosts cannot prove is overruled; may be empty */
+};
+
+#define HOLD_REVOCATIONS_KEPT 64u
+
+/* When administrators revoked what is no document. The last time alone would not do, because a new
+ * revocation would then hide a lost one. */
+struct hold_revocations {
+    int64_t until_ms; /* none up to this time counts as missing */
+    int64_t times[HOLD_REVOCATIONS_KEPT];
+    size_t count;
 };
 
 struct str hold_row_encode(const struct hold_row *row, struct arena *a);
@@ -61,3 +73,13 @@ int hold_agreement_write(struct store *s, const struct hold_agreement *g, bool c
 /* Has the mesh given up the rules of this row? `epoch` is that of the store. */
 bool hold_agreement_covers(const struct hold_agreement *g, const struct hold_row *row,
                            struct str epoch);
+
+int hold_revocations_read(struct store *s, struct hold_revocations *out, struct err *err) MUST_USE;
+int hold_revocations_write(struct store *s, const struct hold_revocations *r,
+                           struct err *err) MUST_USE;
+bool hold_revocations_have(const struct hold_revocations *r, int64_t at_ms);
+void hold_revocations_add(struct hold_revocations *r, int64_t at_ms);
+/* The time of the last one before `before_ms`; 0: there is none. */
+int64_t hold_revocations_last(const struct hold_revocations *r, int64_t before_ms);
+/* Add those of `before`, whose revocations a restore has repeated in `s`. */
+int hold_revocations_carry_over(struct store *s, struct store *before, struct err *err) MUST_USE;

@@ -134,13 +134,22 @@ struct str role_describe_token(const struct server_state *s, const struct serve_
     return arena_printf(a, "wrong secret for %.*s", STR_ARG(operator_row_actor(&row, a)));
 }
 
+int role_check_lost_revocation(const struct server_state *s, int64_t created_ms, struct err *err)
+{
+    if (s->lost_revocation_ms == 0 || created_ms > s->lost_revocation_ms)
+        return 0;
+    return err_set(err, ERR_DENIED,
+                   "the server has lost revocations, so older tokens do not work until an "
+                   "administrator has repeated those on the server and run weft agree");
+}
+
 int role_credential(const struct server_state *s, const struct serve_request *r, struct arena *a,
                     struct operator_row *out, struct err *err)
 {
     if (role_find_credential(s, r, a, out, err))
         return -1;
     if (operator_row_is_valid(out, loop_wall_ms(s->loop)))
-        return 0;
+        return role_check_lost_revocation(s, out->created_ms, err);
     return err_set(err, ERR_DENIED,
                    "the credential %.*s of %.*s %s; %s",
                    STR_ARG(out->id), STR_ARG(out->name),

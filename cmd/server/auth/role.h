@@ -73,3 +73,8 @@ int role_limits(const struct server_state *s, const struct serve_request *r, enu
 /* Actor and source of a request for the audit log, printed into the arena. */
 void role_audit(const struct server_state *s, const struct serve_request *r, const char *action,
                 struct arena *a, struct ledger_audit *out);
+
+/* ERR_DENIED: a credential or join token of this age may have been revoked in a time that the
+ * server has lost. */
+int role_check_lost_revocation(const struct server_state *s, int64_t created_ms,
+                               struct err *err) MUST_USE;

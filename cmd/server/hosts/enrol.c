@@ -333,6 +333,8 @@ static int admit(struct joining *x, struct registry_host *host, bool *replayed, 
 {
     struct store *store = x->server->store;
 
+    if (enrol_check_lost_revocation(x->server, &x->want, &x->arena, err))
+        return -1;
     if (ledger_spend_token(store, &x->want, &x->audit, &x->arena, host, replayed, err) == 0)
         return 0;
     if (!x->want.admission || err->code != ERR_LIMIT || !host_group_make_room(x->server, &x->want, &x->arena))

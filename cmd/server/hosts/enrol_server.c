@@ -246,7 +246,8 @@ static int admit(struct server_state *s, const struct storage *st, struct serve_
 
     if (request_read(r->body, enrol_server_body, a, &x, err) ||
         read_join(s, r, &x, a, &join, err) || ledger_check_server_token(s->store, &join, err) ||
-        enrol_check_shared(s, err) || check_room(s->peers, &x, err) || check_cluster(s, st, err))
+        enrol_check_lost_revocation(s, &join, a, err) || enrol_check_shared(s, err) ||
+        check_room(s->peers, &x, err) || check_cluster(s, st, err))
         return -1;
     if (x.link.n > 0)
         return try_ports(s, r, &x, a, err);

@@ -1,4 +1,5 @@
 /* Join tokens: their restrictions, and the join string that is printed once. */
+#include "cmd/server/auth/role.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/label_grants.h"
@@ -195,6 +196,17 @@ void enrol_note_refusal(struct server_state *s, const struct ledger_join *j)
         last->wall_ms = j->now_ms;
     }
     arena_done(&a);
+}
+
+int enrol_check_lost_revocation(const struct server_state *s, const struct ledger_join *j,
+                                struct arena *a, struct err *err)
+{
+    struct ledger_token t;
+    struct err absent; /* spending the token fails for the same reason */
+
+    if (j->admission || ledger_token_find(s->store, j->token, a, &t, &absent) || t.revoked)
+        return 0;
+    return role_check_lost_revocation(s, t.created_ms, err);
 }
 
 void enrol_note_address(struct server_state *s, struct str provider, struct str address)

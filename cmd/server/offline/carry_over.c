@@ -12,6 +12,7 @@
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "pki/ca.h"
+#include "store/records/hold_rows.h"
 #include "store/records/row.h"
 #include "store/store.h"
 
@@ -119,6 +120,8 @@ int carry_over(const struct carry_over_paths *paths, bool has_authority, struct 
         read_root(old, paths->ca_dir, &out->root);
     are_known = is_same_mesh(s, old) && lost_revisions_are_known(s, old);
     rc = ledger_carry_over(s, old, &audit, &out->ledger, err);
+    if (rc == 0 && is_same_mesh(s, old))
+        rc = hold_revocations_carry_over(s, old, err);
     if (rc == 0 && are_known)
         rc = lost_revisions_keep_confirmation(s, old, audit.now_ms, a, err);
     if (rc == 0)

@@ -56,18 +56,29 @@ static bool has_same_documents(const struct hold *h, const struct hold_row *row)
     return row->reason == HOLD_PROVEN && str_eq(row->digest, session_head_digest(h->server));
 }
 
-bool hold_counts(const struct hold *h, const struct hold_row *row)
+bool hold_lacks_documents(const struct hold *h, const struct hold_row *row)
 {
     const struct server_state *s = h->server;
     const struct registry_host *host = registry_host(s->registry, row->host);
 
-    if (row->reason == HOLD_NONE || has_same_documents(h, row) ||
+    if (row->reason == HOLD_NONE || row->reason == HOLD_REVOKED || has_same_documents(h, row) ||
         hold_agreement_covers(&h->agreement, row, str_from(store_epoch(s->store))))
         return false;
     if (row->reason == HOLD_AWAITED && presence_has_envoy(s->presences, row->host))
         return false;
     return row->reason == HOLD_PROVEN || str_eq(row->host, STR(HOLD_ANY_HOST)) ||
            (host && host->state == REGISTRY_ACTIVE);
+}
+
+/* 0 unless the row attests a revocation that the server lacks. */
+static int64_t lost_revocation(const struct hold *h, const struct hold_row *row)
+{
+    return hold_revocations_have(&h->revocations, row->revoked_ms) ? 0 : row->revoked_ms;
+}
+
+bool hold_counts(const struct hold *h, const struct hold_row *row)
+{
+    return lost_revocation(h, row) || hold_lacks_documents(h, row);
 }
 
 /* ---- following the rows ---- */
@@ -106,22 +117,33 @@ static int read_rows(struct hold *h, struct err *err)
 {
     struct hold_agreement agreement;
     struct hold_row *rows;
+    int64_t revoked_ms;
     struct arena a;
     size_t count;
 
     arena_init(&a);
     if (hold_agreement_read(h->server->store, &a, &agreement, err) ||
-        hold_rows_list(h->server->store, &a, &rows, &count, err)) {
+        hold_rows_list(h->server->store, &a, &rows, &count, err) ||
+        hold_revocations_read(h->server->store, &h->revocations, err)) {
         arena_done(&a);
         return -1;
     }
-    if (agreement.at_ms != h->agreement.at_ms)
+    revoked_ms = hold_revocations_last(&h->revocations, INT64_MAX);
+    if (agreement.at_ms != h->agreement.at_ms || revoked_ms != h->revoked_ms)
         sessions_renew_stamps(CONTAINER(h, struct sessions, hold));
     arena_done(&h->arena);
     h->arena = a;
     h->agreement = agreement;
     h->rows = rows;
     h->row_count = count;
+    h->revoked_ms = revoked_ms;
+    h->server->lost_revocation_ms = 0;
+    for (size_t i = 0; i < count; i++)
+        h->server->lost_revocation_ms =
+            MAX(h->server->lost_revocation_ms, lost_revocation(h, &rows[i]));
+    for (const struct session *x = CONTAINER(h, struct sessions, hold)->first; x; x = x->next)
+        h->server->lost_revocation_ms =
+            MAX(h->server->lost_revocation_ms, lost_revocation(h, &x->report.row));
     return 0;
 }
 
@@ -211,6 +233,7 @@ void hold_refresh_soon(struct hold *h)
 
 void hold_note_claim(struct hold *h, const struct hold_row *row)
 {
+    h->server->lost_revocation_ms = MAX(h->server->lost_revocation_ms, lost_revocation(h, row));
     if (hold_counts(h, row))
         set_state(h, true, true);
 }
@@ -309,12 +332,35 @@ int hold_note_confirmation(struct server_state *s, struct err *err)
     return hold_agreement_write(s->store, &next, false, NULL, err) || read_rows(h, err) ? -1 : 0;
 }
 
+/* This also gives up the missing ones. */
+static int add_revocation(const struct hold *h, struct err *err)
+{
+    struct hold_revocations next = h->revocations;
+
+    next.until_ms = MAX(next.until_ms, h->server->lost_revocation_ms);
+    hold_revocations_add(&next, MAX(loop_wall_ms(h->server->loop),
+                                    MAX(h->revoked_ms, h->server->lost_revocation_ms) + 1));
+    return hold_revocations_write(h->server->store, &next, err);
+}
+
+/* While some are missing, the agreement will stand for those that are made until then. */
+int hold_note_revocation(struct server_state *s, struct err *err)
+{
+    struct hold *h = hold_of(s);
+
+    if (read_rows(h, err) ||
+        (h->server->lost_revocation_ms == 0 && (add_revocation(h, err) || read_rows(h, err))))
+        return err_wrap(err, "it is revoked, but the hosts were not told");
+    return 0;
+}
+
 int hold_agree(struct server_state *s, struct ledger_audit *audit, struct err *err)
 {
     struct hold *h = hold_of(s);
     struct hold_agreement next;
 
-    if (read_rows(h, err) || keep_unconfirmed(s, "an administrator has agreed to it", err))
+    if (read_rows(h, err) || keep_unconfirmed(s, "an administrator has agreed to it", err) ||
+        (h->server->lost_revocation_ms && add_revocation(h, err)))
         return -1;
     next = h->agreement;
     for (size_t i = 0; i < h->row_count; i++) {

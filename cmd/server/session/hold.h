@@ -13,6 +13,10 @@
  * that awaits confirmation is not undone while the server may be behind, and it is kept if the
  * hosts have gone on with it or an administrator agrees.
  *
+ * A revocation of an operator, a join token, a label or a grant makes no revision either. Stamps
+ * attest the time of the last one, and only an agreement ends the hold of a server that lacks it.
+ * Until then the credentials and join tokens that it may have concerned do not work.
+ *
  * Flow:      each server reports its sessions to the writer, and follows the rows. When the hold
  *            begins or ends, the sessions are closed, and the agents get another welcome.
  * Ownership: struct sessions owns it.
@@ -43,6 +47,8 @@ void hold_note_change(struct server_state *s);
 void hold_note_envoy(struct server_state *s);
 /* On the writer, after a confirmation: give the agents a stamp that attests it. */
 int hold_note_confirmation(struct server_state *s, struct err *err) MUST_USE;
+/* On the writer, after a revocation that is no document: the same. */
+int hold_note_revocation(struct server_state *s, struct err *err) MUST_USE;
 
 /* Write the members that say which hosts have newer rules, and what would change and open. */
 void hold_write(const struct server_state *s, struct json_writer *w);

@@ -22,7 +22,7 @@ static bool replaces(const struct hold_row *new, const struct hold_row *old)
 {
     if (old->reason == HOLD_PROVEN)
         return new->reason == HOLD_PROVEN &&new->at_ms >= old->at_ms;
-    return new->reason != HOLD_NONE || old->reason != HOLD_NONE;
+    return new->reason != HOLD_NONE || (old->reason != HOLD_NONE && old->revoked_ms == 0);
 }
 
 /* A host without a stamp says nothing about the mesh. */
@@ -35,8 +35,12 @@ static int store_report(struct store *store, struct str body, struct arena *a, s
         hold_row_read(store, report.host, a, &old, err) ||
         hold_row_read(store, STR(HOLD_ANY_HOST), a, &any, err))
         return -1;
-    if (replaces(&report, &old))
-        NEXT_IN(rows, count) = report;
+    if (replaces(&report, &old) || report.revoked_ms > old.revoked_ms) {
+        struct hold_row kept = replaces(&report, &old) ? report : old;
+
+        kept.revoked_ms = MAX(report.revoked_ms, old.revoked_ms);
+        NEXT_IN(rows, count) = kept;
+    }
     if (any.reason != HOLD_NONE && report.revision >= 0)
         NEXT_IN(rows, count) = (struct hold_row){.host = any.host};
     return hold_rows_write(store, rows, count, err);
@@ -96,7 +100,7 @@ void hold_report_hello(struct session *x)
     const struct hold_row *row = &x->report.row;
     const struct str epoch = str_from(store_epoch(x->server->store));
 
-    if (h->row_count == 0 &&
+    if (h->row_count == 0 && row->revoked_ms == 0 &&
         (row->reason == HOLD_NONE || hold_agreement_covers(&h->agreement, row, epoch)))
         return;
     if (store_is_stale(x->server->store)) {

@@ -15,7 +15,7 @@ struct summary {
     struct map newer, awaited, uncompared, connected; /* names of hosts */
     struct map changes, openings;
     const struct hold_row *newest;
-    bool awaits_any, is_cut;
+    bool awaits_any, is_cut, lacks_documents;
 };
 
 static void add_sentences(struct summary *m, struct map *to, const struct node *list)
@@ -40,6 +40,7 @@ static void add_row(struct summary *m, const struct server_state *s, const struc
         return;
     }
     map_put(&m->newer, name, m);
+    m->lacks_documents |= hold_lacks_documents(&s->sessions->hold, row);
     if (row->reason == HOLD_PROVEN && (!m->newest || row->at_ms > m->newest->at_ms))
         m->newest = row;
     if (!row->changes || !row->openings) {
@@ -122,18 +123,35 @@ static struct str count_lost(const struct server_state *s, const struct hold_row
                         STR_ARG(shared ? format_time(e.at_ms, a) : STR("")));
 }
 
-/* Empty unless the server is behind. */
+/* Empty unless documents are missing. */
 static struct str describe_loss(const struct server_state *s, const struct summary *m,
                                 struct arena *a)
 {
     const struct str lost = m->newest ? count_lost(s, m->newest, a) : STR_NONE;
 
-    if (m->newer.count == 0)
+    if (!m->lacks_documents)
         return STR_NONE;
     return arena_printf(a,
                         "the server lacks %.*s. Only the documents that an agent uses can be "
                         "listed, so more may be missing, and more may open",
                         STR_ARG(lost.n ? lost : STR("later changes")));
+}
+
+/* Empty unless revocations are missing. */
+static struct str describe_revocations(const struct hold *h, struct arena *a)
+{
+    const int64_t lost_ms = h->server->lost_revocation_ms;
+    const int64_t known_ms = hold_revocations_last(&h->revocations, lost_ms);
+
+    if (lost_ms == 0)
+        return STR_NONE;
+    return arena_printf(a,
+                        "revocations of operators, join tokens, labels or grants are missing, "
+                        "made %s%.*s%sup to %.*s. Older operators and join tokens do not work "
+                        "for now: repeat the revocations on the server, then run weft agree",
+                        known_ms ? "since " : "",
+                        STR_ARG(known_ms ? format_time(known_ms, a) : STR("")),
+                        known_ms ? " and " : "", STR_ARG(format_time(lost_ms, a)));
 }
 
 /* ---- the API ---- */
@@ -148,7 +166,10 @@ void hold_write_cause(const struct server_state *s, struct json_writer *w)
     arena_init(&a);
     summarize(&s->sessions->hold, &m);
     json_str(w, "held",
-             hold_refusal(s)
+             s->lost_revocation_ms
+                 ? STR("the server is behind its hosts; repeat the revocations that it has lost, "
+                       "then run weft agree")
+             : hold_refusal(s)
                  ? STR("the server is behind its hosts; apply the missing documents, or give them "
                        "up with weft agree")
                  : arena_printf(&a,
@@ -197,6 +218,8 @@ void hold_write(const struct server_state *s, struct json_writer *w)
     if (hold_is_on(s) && unconfirmed)
         map_put(&m.changes, arena_printf(&a, "revision %lld (counts as confirmed)", unconfirmed),
                 &m);
+    if (s->lost_revocation_ms)
+        map_put(&m.openings, describe_revocations(&s->sessions->hold, &a), &m);
     json_bool(w, "held", hold_is_on(s));
     write_set(w, "newerHosts", &m.newer);
     write_set(w, "uncomparedHosts", &m.uncompared);
@@ -230,9 +253,15 @@ static void raise_list(struct problem **slot, const char *what, const struct map
                       STR_ARG(join(set, SENTENCES_SHOWN, "; ", a)));
 }
 
-static void raise_cause(struct problem **slot, const struct summary *m, struct arena *a)
+static void raise_cause(struct hold *h, const struct summary *m, struct arena *a)
 {
-    if (m->newer.count > 0)
+    struct problem **slot = &h->problems[0];
+
+    if (m->newer.count > 0 && h->server->lost_revocation_ms)
+        problem_raise(slot, PROBLEM_SERVER_DIVERGED,
+                      "the server is behind, so no host gets its rules: %.*s",
+                      STR_ARG(describe_revocations(h, a)));
+    else if (m->newer.count > 0)
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
                       "the server is behind, so no host gets its rules. Newer ones%.*s are on "
                       "%.*s: apply the missing documents, or give them up with weft agree",
@@ -241,7 +270,8 @@ static void raise_cause(struct problem **slot, const struct summary *m, struct a
     else if (m->awaited.count > 0 || m->awaits_any)
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
                       "the restored server may be behind, so no host gets its rules. It waits for "
-                      "a report of %.*s: start the agent there, or go on with weft agree",
+                      "a report of %.*s: start the agent there, run weft host remove if the host "
+                      "is gone for good, or go on with weft agree",
                       STR_ARG(name_awaited(m, a)));
     else
         problem_clear(slot);
@@ -257,7 +287,7 @@ void hold_update_problems(struct hold *h)
     arena_init(&a);
     if (h->job.is_running)
         summarize(h, &m);
-    raise_cause(&h->problems[0], &m, &a);
+    raise_cause(h, &m, &a);
     raise_list(&h->problems[1], "open", &m.openings, &a);
     raise_list(&h->problems[2], "change", &m.changes, &a);
     loss = describe_loss(h->server, &m, &a);

@@ -91,7 +91,7 @@ struct propagation {
 struct stamps {
     char text[192]; /* empty: none */
     uint64_t revision;
-    int64_t agreed_ms;
+    int64_t agreed_ms, revoked_ms;
     struct {
         int64_t revision;
         char text[DIGEST_TEXT]; /* empty: none */
@@ -133,6 +133,8 @@ struct hold {
     struct hold_agreement agreement;
     struct hold_row *rows;
     size_t row_count;
+    struct hold_revocations revocations;
+    int64_t revoked_ms;   /* the last of those */
     int64_t next_ms;      /* before which the rows are not read again */
     int64_t start_end_ms; /* 0: the hosts have connected since the start */
     uint64_t start_revision;
@@ -332,6 +334,8 @@ struct str session_head_digest(const struct server_state *s);
 
 int hold_init(struct hold *h, struct server_state *s, struct err *err) MUST_USE;
 void hold_done(struct hold *h); /* also of one that is all zero */
+/* Is this row a reason for the hold, apart from revocations? */
+bool hold_lacks_documents(const struct hold *h, const struct hold_row *row);
 /* Is this row a reason for the hold? */
 bool hold_counts(const struct hold *h, const struct hold_row *row);
 /* Begin the hold if the row counts, without waiting for the writer. */

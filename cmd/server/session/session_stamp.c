@@ -2,11 +2,11 @@
  *
  * A server that has gone back uses the numbers of the lost revisions again. A stamp is
  *
- *     EPOCH/REVISION/TIME/AGREED/DIGEST/SIGNATURE
+ *     EPOCH/REVISION/TIME/AGREED/REVOKED/DIGEST/SIGNATURE
  *
- * with the times in milliseconds of the commit and of the last agreement to older rules, and a
- * digest of all documents. An agent stores the last one that it received, and presents it in the
- * hello. A stamp that ends after TIME is read too, but proves nothing. */
+ * with the times in milliseconds of the commit, of the last agreement to older rules and of the
+ * last revocation, and a digest of all documents. An agent stores the last one that it received,
+ * and presents it in the hello. A stamp that ends after TIME is read too, but proves nothing. */
 #include <stdio.h>
 #include <string.h>
 
@@ -20,7 +20,7 @@
 
 struct stamp {
     struct str epoch, digest;
-    int64_t revision, at_ms, agreed_ms;
+    int64_t revision, at_ms, agreed_ms, revoked_ms;
     bool is_signed;
 };
 
@@ -96,26 +96,29 @@ static int find_commit_time(const struct server_state *s, int64_t revision, int6
 static int make_stamp(const struct server_state *s, uint64_t revision, struct err *err)
 {
     const int64_t agreed_ms = s->sessions->hold.agreement.at_ms;
+    const int64_t revoked_ms = s->sessions->hold.revoked_ms;
     struct stamps *all = &s->sessions->stamps;
     uint8_t signature[HASH_BYTES];
     struct err ignored; /* a new mesh has no secret yet, and nothing to lose */
     int64_t at_ms;
     struct buf text;
 
-    if (all->text[0] && all->revision == revision && all->agreed_ms == agreed_ms)
+    if (all->text[0] && all->revision == revision && all->agreed_ms == agreed_ms &&
+        all->revoked_ms == revoked_ms)
         return 0;
     if (find_commit_time(s, (int64_t)revision, &at_ms, err))
         return -1;
     buf_init(&text, sizeof(all->text));
-    buf_printf(&text, "%s/%llu/%lld/%lld/%.*s/", store_epoch(s->store),
+    buf_printf(&text, "%s/%llu/%lld/%lld/%lld/%.*s/", store_epoch(s->store),
                (unsigned long long)revision, (long long)at_ms, (long long)agreed_ms,
-               STR_ARG(digest_of(s, (int64_t)revision)));
+               (long long)revoked_ms, STR_ARG(digest_of(s, (int64_t)revision)));
     if (sign(s, buf_str(&text), signature, &ignored) == 0)
         hex_encode(&text, signature, SIGNATURE_BYTES);
     str_fit(all->text, sizeof(all->text), buf_str(&text));
     buf_done(&text);
     all->revision = revision;
     all->agreed_ms = agreed_ms;
+    all->revoked_ms = revoked_ms;
     return 0;
 }
 
@@ -176,7 +179,8 @@ static bool read_stamp(const struct server_state *s, struct str text, struct sta
     if (!str_cut(&rest, '/', &out->epoch) || !take_number(&rest, &out->revision) ||
         !take_number(&rest, &out->at_ms))
         return false;
-    out->is_signed = take_number(&rest, &out->agreed_ms) && str_cut(&rest, '/', &out->digest) &&
+    out->is_signed = take_number(&rest, &out->agreed_ms) && take_number(&rest, &out->revoked_ms) &&
+                     str_cut(&rest, '/', &out->digest) &&
                      hex_decode(rest, theirs, sizeof(theirs)) &&
                      sign(s, str_sub(text, 0, text.n - rest.n), ours, &ignored) == 0 &&
                      hash_bytes_eq(theirs, ours, sizeof(theirs));
@@ -236,6 +240,24 @@ static bool has_moved_on(const struct session *x, const struct node *hello)
     return false;
 }
 
+/* The hold follows the store with a delay, so the store decides. */
+static int check_revocation(const struct server_state *s, const struct stamp *stamp,
+                            struct hold_row *row, struct err *err)
+{
+    struct hold_revocations stored;
+
+    if (!stamp->is_signed ||
+        hold_revocations_have(&s->sessions->hold.revocations, stamp->revoked_ms))
+        return 0;
+    if (hold_revocations_read(s->store, &stored, err))
+        return -1;
+    if (!hold_revocations_have(&stored, stamp->revoked_ms)) {
+        row->reason = HOLD_REVOKED;
+        row->revoked_ms = stamp->revoked_ms;
+    }
+    return 0;
+}
+
 int session_check_history(struct session *x, const struct node *hello, struct err *err)
 {
     const struct server_state *s = x->server;
@@ -247,7 +269,7 @@ int session_check_history(struct session *x, const struct node *hello, struct er
     if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
         return 0;
     if (read_stamp(s, node_text(hello, "stamp"), &stamp)) {
-        if (is_in_history(s, &stamp, &is_known, err))
+        if (is_in_history(s, &stamp, &is_known, err) || check_revocation(s, &stamp, row, err))
             return -1;
         row->revision = stamp.revision;
         row->at_ms = MAX(stamp.at_ms, stamp.agreed_ms);

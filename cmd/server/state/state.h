@@ -53,4 +53,5 @@ struct server_state {
     struct publish *publish;
     struct sessions *sessions;
     struct peers *peers;
+    int64_t lost_revocation_ms; /* of the last one that hosts attest and the store lacks; 0: none */
 };

@@ -165,6 +165,72 @@ def test_only_a_change_that_was_not_confirmed_is_undone(m, way):
         must(m.control.weft("confirm"))
 
 
+def stamps(m):
+    return [(m[name].state / "agent" / "stamp.json").read_text() for name in ("web", "api", "shop")]
+
+
+def revoke(m, *words):
+    before = stamps(m)
+    must(m.control.weft(*words))
+    wait_until("the agents have heard of it", lambda: all(a != b for a, b in zip(stamps(m), before)))
+
+
+@pytest.mark.parametrize(
+    ("what", "way"),
+    [
+        ("operator", "snapshot"),
+        ("token", "snapshot"),
+        ("grant", "snapshot"),
+        ("label", "restore"),
+        ("label", "readable"),
+        ("operator", "nothing-lost"),
+    ],
+)
+def test_a_lost_revocation_holds_the_server_until_an_administrator_agrees(m, what, way):
+    name = f"{what}-{way}"
+    operator = must(m.control.weft("operator", "create", name, "--role", "admin")).split()[0]
+    known = {t["id"] for t in m.api("GET", "/v1/tokens")[1]["items"]}
+    token = m.token()
+    (token_id,) = {t["id"] for t in m.api("GET", "/v1/tokens")[1]["items"]} - known
+    must(m.control.weft("host", "grant", "web", "spare"))
+    must(m.control.weft("host", "grant", "web", "web:tier=front"))
+    words = {
+        "operator": ("operator", "revoke", name),
+        "token": ("token", "revoke", token_id),
+        "grant": ("host", "revoke", "web", "spare"),
+        "label": ("host", "revoke", "web", "web:tier=front"),
+    }[what]
+
+    def operator_works():
+        return m["shop"].weft("get", "hosts", env={"WEFT_TOKEN": operator}).returncode == 0
+
+    make_copies(m)
+    m.wait_synced()
+    assert operator_works()
+    revoke(m, *words)
+    if way == "nothing-lost":
+        make_copies(m)
+    if way == "readable":
+        m.server_process.stop()
+        must(m.control.weft("restore", "older.backup"))
+        m.start_server()
+    else:
+        go_back(m, "snapshot" if way == "snapshot" else "restore")
+    if way in ("readable", "nothing-lost"):
+        m.wait_synced()
+        assert BEHIND not in problems(m)
+        return
+
+    wait_says(m, "repeat the revocations")
+    assert not operator_works() and m.host(name).weft("join", token).returncode == 6
+    assert is_held(m.apply_raw(deny("other", "/other")))
+    assert is_held(m.control.weft("delete", "ap", "other")), "equal documents do not end it"
+    must(m.control.weft(*words))
+    assert "repeat the revocations" in must(m.control.weft("agree", "--dry-run"))
+    agree(m)
+    assert BEHIND not in problems(m) and operator_works() == (what != "operator" and way == "snapshot")
+
+
 def test_a_restored_server_waits_for_a_host_that_is_away(m):
     web, api, shop = m["web"], m["api"], m["shop"]
     m.server_process.stop()

@@ -15,6 +15,7 @@
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/registration.h"
+#include "cmd/server/session/hold.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/traffic/traffic.h"
 #include "mesh/base/limits.h"
@@ -595,7 +596,10 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     if (label_grants_are_named(list)) {
         struct label_request r = {.list = list, .is_revocation = is_revocation};
 
-        reply_host(c, id, change_labels(c, id, &r, &audit, &err), &err);
+        rc = change_labels(c, id, &r, &audit, &err);
+        if (rc == 0 && is_revocation)
+            rc = hold_note_revocation(c->server, &err);
+        reply_host(c, id, rc, &err);
         return;
     }
     audit.message = list;
@@ -605,6 +609,8 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
         rc = change(c->server->registry, id, grants, count, &audit, &err);
     if (rc == 0) /* now, so that the response shows it */
         registration_recheck(c->server, id);
+    if (rc == 0 && is_revocation)
+        rc = hold_note_revocation(c->server, &err);
     h = registry_host(c->server->registry, id);
     if (h && is_revocation && rc)
         advise_on_missing(c, h, &err);

@@ -7,6 +7,7 @@
 #include "cmd/server/auth/created.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/provider/login.h"
+#include "cmd/server/session/hold.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/secret.h"
 #include "mesh/base/text.h"
@@ -347,7 +348,8 @@ static int revoke_named(struct api_call *c, bool with_created, struct err *err)
 
     role_audit(c->server, c->r, "operator.revoke", &c->arena, &audit);
     audit.object = c->params[0];
-    if (operator_row_revoke(c->server->store, c->params[0], &audit, &count, err))
+    if (operator_row_revoke(c->server->store, c->params[0], &audit, &count, err) ||
+        ((count > 0 || with_created) && hold_note_revocation(c->server, err)))
         return -1;
     if (created_find(c->server, c->params[0], &c->arena, &created, err))
         return err_wrap(err, "it is revoked, but what it has created cannot be read");

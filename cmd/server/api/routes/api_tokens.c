@@ -3,6 +3,7 @@
 #include "cmd/server/api/routes/api_operators.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/session/hold.h"
 #include "mesh/base/secret.h"
 #include "pki/key.h"
 #include "store/records/ledger.h"
@@ -123,7 +124,8 @@ void api_revoke_token(struct api_call *c)
 
     role_audit(c->server, c->r, "token.revoke", &c->arena, &audit);
     audit.object = c->params[0];
-    if (ledger_token_revoke(c->server->store, c->params[0], &audit, &err)) {
+    if (ledger_token_revoke(c->server->store, c->params[0], &audit, &err) ||
+        hold_note_revocation(c->server, &err)) {
         reply_err(c->r, &err);
         return;
     }
