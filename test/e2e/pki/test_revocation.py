@@ -125,6 +125,8 @@ def test_a_restore_gives_no_right_back(m, database):
     assert hosts(m)[revoked.name]["grants"] == []
     wait_until("the agent is back", lambda: hosts(m)["web"]["connected"])
     assert is_refused(removed) and is_refused(revoked)
+    if database == "lost":
+        assert m.control.weft("agree").returncode == 0
     host(m, "grant", revoked.name, revoked.name)
     m.wait_service(revoked, "http://web:8080/")
 

@@ -222,10 +222,11 @@ def test_a_lost_revocation_holds_the_server_until_an_administrator_agrees(m, wha
         return
 
     wait_says(m, "repeat the revocations")
-    assert not operator_works() and m.host(name).weft("join", token).returncode == 6
+    assert not operator_works() and m.host(what).weft("join", token).returncode == 6
     assert is_held(m.apply_raw(deny("other", "/other")))
     assert is_held(m.control.weft("delete", "ap", "other")), "equal documents do not end it"
-    must(m.control.weft(*words))
+    if what != "grant":  # the agents return its revoked certificates, which repeats it
+        must(m.control.weft(*words))
     assert "repeat the revocations" in must(m.control.weft("agree", "--dry-run"))
     agree(m)
     assert BEHIND not in problems(m) and operator_works() == (what != "operator" and way == "snapshot")

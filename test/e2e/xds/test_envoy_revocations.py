@@ -253,6 +253,7 @@ def test_certificates_that_the_server_has_forgotten_are_refused_too(how):
         wait_until("an agent knows it", lambda: "revoked certificates changed" in friend.agent.text())
         go_back(m, how, saved)
         wait_until("the agent has returned it", lambda: "was repeated" in m.server_process.text())
+        run(m, "agree")  # the agent's stamp attests the lost revocation
         assert envoy.settle(60) is None
         assert all(reaches(*where) for where in lost[1:]) and reaches_with_root(thief, envoy.host)
         assert "accept" not in run(m, "host", "eject", "ejected")
