@@ -442,6 +442,8 @@ static int load_state(struct agent *a, struct err *err)
     arena_init(&arena);
     findings_init(&f, &arena);
     resources_init(&r);
+    if (a->state.is_replaced)
+        revoked_hosts_restore(&a->state); /* what the successor refuses */
     if (cache_load(&a->state, &r, &epoch, &revision, &arena, err) == 0) {
         bool has_changed = coverage_begin_load(a->state.coverage);
 
