@@ -173,6 +173,8 @@ static void check_backends(struct search *x, const struct object *routes)
 {
     const struct virtual_service *vs = routes->spec;
 
+    if (!world_routes_are_binding(x->w, routes))
+        return;
     for (size_t i = 0; i < vs->http_count; i++) {
         const struct http_delegate *d = vs->http[i].delegate;
         const struct object *o =
@@ -407,7 +409,7 @@ void gateway_protections_check_sites(struct world *w, const struct check *c, con
             continue;
         }
         for (size_t k = 0; g && k < vs->hosts_count && world_may_search(w, 64); k++) {
-            if (str_has(vs->hosts[k], '.'))
+            if (str_has(vs->hosts[k], '.') && world_is_binding(w, o->meta.ns))
                 check_other_ports(w, c, g, vs->hosts[k]);
             if (str_starts(vs->hosts[k], STR("*")))
                 check_named_hosts(&x, g, vs->hosts[k]);

@@ -81,7 +81,6 @@ struct world {
     uint64_t changed_kinds; /* unsafe_check() runs only what reads these kinds; 0: all */
     struct workload_table workloads;
     struct map places;       /* in `touched`, by kind, namespace and name; filled on first use */
-    struct map former_sites; /* the Gateways in `replaced`, by their sites; likewise */
     struct map services;     /* what services_find() has returned */
     size_t steps;            /* see world_may_search() */
     size_t omitted_searches; /* for their cost; a document that protects is then refused */
@@ -106,8 +105,13 @@ const struct object *world_touched(struct world *w, enum kind_id kind, struct st
                                    struct str name);
 /* Return the stored version of a document that the change touches, or NULL. */
 const struct object *world_replaced(struct world *w, const struct object_meta *m);
-/* Return the stored Gateway of a site, if the change touches it; or NULL. */
-const struct object *world_former_site(struct world *w, struct str site);
+/* May the author of the change edit this namespace? */
+bool world_is_own(const struct world *w, struct str ns);
+/* The documents of other teams cannot hold up an editor; those of the root namespace can. */
+bool world_is_binding(const struct world *w, struct str ns);
+/* So can a VirtualService that leads to the editor's service, unless another team may have written
+ * it. `routes` may be NULL. */
+bool world_routes_are_binding(const struct world *w, const struct object *routes);
 /* Is the first document the older one, after the change? */
 bool world_is_older(struct world *w, const struct object *a, const struct object *b);
 /* Does the MeshConfig refuse calls to unknown hosts? */
@@ -121,9 +125,8 @@ void world_fail_in_use(struct world *w, const struct check *c, const struct obje
 /* ---- relations.c ---- */
 
 void relations_set(struct validate_index *x, struct object *o, bool is_added, struct arena *a);
-/* Return the policies, limits and extensions that may concern a host of the Gateway. Without
- * `wants_unnamed`, only those that name hosts. */
-struct object_list related_policies(struct world *w, const struct gateway *g, bool wants_unnamed);
+/* Return the policies whose hosts may include one of the Gateway. */
+struct object_list related_policies(struct world *w, const struct gateway *g);
 
 /* ---- repetition.c ---- */
 
@@ -244,8 +247,8 @@ void merged_routes_check(struct world *w, const struct check *c, const struct ob
 void sites_check(struct world *w, const struct check *c, const struct object *o);
 /* Report a host of a site that the operator's own policies were meant to restrict, and do not. */
 void sites_check_policies(struct world *w, const struct check *c, const struct object *gateway);
-/* site_coverage.c: warn of each policy that a change of a site's Gateway lets requests avoid. */
-void site_coverage_check(struct world *w, const struct check *c, const struct object *o);
+/* site_coverage.c: report each policy that the change lets the requests of a route avoid. */
+void site_coverage_check(struct world *w, const struct derivation *before, struct findings *f);
 void gateways_check(struct world *w, const struct check *c, const struct object *o);
 void gateways_check_credentials(struct world *w, const struct check *c, const struct object *o);
 /* Warn of the other Gateways that have the ports and hosts of this one. */

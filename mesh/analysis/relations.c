@@ -179,13 +179,17 @@ void related_add_site(struct related *r, const struct validate_index *x, struct 
     related_add(r, x, RELATED_OWNER, arena_printf(r->arena, SITE_OWNER "%.*s", STR_ARG(label)));
 }
 
-struct object_list related_policies(struct world *w, const struct gateway *g, bool wants_unnamed)
+void related_add_general(struct related *r, const struct validate_index *x)
+{
+    related_add(r, x, RELATED_HOST, STR("*"));
+    related_add(r, x, RELATED_HOST, STR(UNNAMED_HOST));
+}
+
+struct object_list related_policies(struct world *w, const struct gateway *g)
 {
     struct related r = {.arena = &w->scratch};
 
     related_add(&r, w->index, RELATED_HOST, STR("*"));
-    if (wants_unnamed)
-        related_add(&r, w->index, RELATED_HOST, STR(UNNAMED_HOST));
     for (size_t i = 0; i < g->servers_count; i++) {
         for (size_t k = 0; k < g->servers[i].hosts_count; k++)
             related_add(&r, w->index, RELATED_HOST, site_bare_host(g->servers[i].hosts[k]));

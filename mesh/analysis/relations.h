@@ -32,6 +32,8 @@ void related_add(struct related *r, const struct validate_index *x, enum relatio
                  struct str key);
 void related_add_named(struct related *r, const struct validate_index *x, enum kind_id kind,
                        struct str ns, struct str name);
+/* Add the policies, limits and extensions that name no host, or a wildcard. */
+void related_add_general(struct related *r, const struct validate_index *x);
 /* Add the documents of the site with this label, also those that an edit has left without it. */
 void related_add_site(struct related *r, const struct validate_index *x, struct str label);
 /* Return the documents, each once, in the order of kind, namespace and name. */

@@ -1,26 +1,29 @@
-/* Does a change of a site's Gateway let requests avoid a policy that has applied to the site?
+/* Does a change let requests avoid a policy that has applied to their route?
  *
- * A request enters a site by a gateway, a port and a host name. A policy that applied to some
- * entrance before the change must apply to each gateway, port and host that the change adds, or
- * the change is refused. The same change may edit the policy to that end, or delete it. The site's
- * own restrictions are left out, because they follow its Gateway (sites.c). */
-#include "mesh/analysis/parts.h"
+ * A request enters a route by a gateway, a port and a host name (entrances.h). A policy that applied
+ * to some entrance before the change must apply to each gateway, port and host that the change adds,
+ * or the change is refused. The same change may edit the policy to that end, or delete it. */
+#include "mesh/analysis/entrances.h"
+
+#include "mesh/analysis/relations.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/selectors.h"
+#include "mesh/derive/derive.h"
 #include "mesh/document/encode.h"
 #include "mesh/expr/url.h"
-#include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/gateway_api.h"
+#include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/site.h"
-#include "mesh/schema/namespace_list.h"
+#include "mesh/kinds/virtual_service.h"
 
-struct site_change {
+#define LOOKUP_STEPS 16u
+
+struct review {
     struct world *w;
-    const struct check *c;
-    const struct object *before, *after; /* the Gateway */
-    const struct gateway *was, *is;      /* their specs */
-    struct str site;
-    bool trusts_proxies;
-    struct object_list policies; /* that may concern the site */
+    struct findings *f;
+    struct object_list general; /* the policies for any host, or for a wildcard */
+    const struct moved_route *route;
+    struct object_list named; /* the policies that name a host of the route */
 };
 
 /* ---- gateways ---- */
@@ -36,34 +39,74 @@ static struct selection gateways_of(struct world *w, const struct object *gatewa
 /* A gateway that has not joined yet is known only by the labels that select it. */
 static struct known_workload awaited_by(const struct object *gateway)
 {
-    return (struct known_workload){.ns = gateway->meta.ns,
+    return (struct known_workload){.role = ROLE_OF_GATEWAY,
+                                   .ns = gateway->meta.ns,
                                    .labels = ((const struct gateway *)gateway->spec)->selector};
 }
 
 static bool selects(const struct world *w, const struct object *policy,
                     const struct known_workload *k)
 {
-    const struct policy_target *t = catalog_policy_target(policy);
+    const struct policy_target *target = catalog_policy_target(policy);
+    const bool is_gateway = k->role == ROLE_OF_GATEWAY;
+    const struct target_ref *t;
 
-    return !policy_target_at(t, 0) && labels_match(&k->labels, &t->selector.labels) &&
+    for (size_t i = 0; (t = policy_target_at(target, i)); i++) {
+        if (str_eq(policy->meta.ns, k->ns) && target_ref_is_gateway(t) == is_gateway &&
+            str_eq(t->name,
+                   is_gateway ? labels_get(&k->labels, STR(GWAPI_GATEWAY_LABEL)) : k->name))
+            return true;
+    }
+    return !policy_target_at(target, 0) && labels_match(&k->labels, &target->selector.labels) &&
            (str_eq(policy->meta.ns, k->ns) || str_eq(policy->meta.ns, w->root_namespace));
 }
 
-static bool selects_any(struct world *w, const struct object *policy, const struct object *gateway)
+static bool selects_any(struct world *w, const struct object *policy, struct selection all,
+                        struct known_workload awaited)
 {
-    struct selection all = gateways_of(w, gateway);
-    const struct known_workload awaited = awaited_by(gateway), *k = selection_next(&all);
+    const struct known_workload *k = selection_next(&all);
 
     if (!k)
         return selects(w, policy, &awaited);
-    while (k && !selects(w, policy, k))
+    while (k && world_may_search(w, 1) && !selects(w, policy, k))
         k = selection_next(&all);
     return k != NULL;
 }
 
-static bool is_enforced(const struct object *o)
+static bool is_at_gateway(struct world *w, const struct object *policy, const struct entrance *e)
 {
-    return o->meta.kind->id != KIND_AUTHORIZATION_POLICY || selectors_is_access_policy(o);
+    return world_may_search(w, LOOKUP_STEPS) &&
+           selects_any(w, policy, gateways_of(w, e->gateway), awaited_by(e->gateway));
+}
+
+static bool selects_destination(struct world *w, const struct object *policy, struct str fqdn)
+{
+    struct workload_query q = {.roles = ROLE_OF_SERVICE};
+    struct label app = {.key = STR("app")};
+
+    if (!str_cut(&fqdn, '.', &q.name) || !str_cut(&fqdn, '.', &q.ns))
+        return false;
+    app.value = q.name;
+    return selects_any(
+        w, policy, workloads_select(w, q),
+        (struct known_workload){
+            .role = ROLE_OF_SERVICE, .ns = q.ns, .name = q.name, .labels = {&app, 1}});
+}
+
+static bool is_at_backend(struct world *w, const struct object *policy, const struct object *rules)
+{
+    const struct virtual_service *vs = rules->spec;
+
+    for (size_t i = 0; i < vs->http_count; i++) {
+        const struct http_rule *r = &vs->http[i];
+
+        for (size_t k = 0; k < r->route_count && world_may_search(w, 4 * LOOKUP_STEPS); k++) {
+            if (selects_destination(w, policy,
+                                    world_fqdn(w, r->route[k].destination.host, rules->meta.ns)))
+                return true;
+        }
+    }
+    return false;
 }
 
 static bool is_allow(const struct object *o)
@@ -72,53 +115,88 @@ static bool is_allow(const struct object *o)
            ((const struct authorization_policy *)o->spec)->action == AUTHZ_ALLOW;
 }
 
-static bool has_same_rules(struct arena *a, const struct object *policy, const struct object *copy)
+static bool has_rules_of(const struct node *spec, const struct node *other)
 {
-    const struct node *spec = encode_spec(policy, a), *other = encode_spec(copy, a);
+    for (const struct node *n = other->first; n; n = n->next) {
+        const struct node *twin = node_get(spec, n->key);
 
-    for (const struct node *n = spec->first; n; n = n->next) {
-        const struct node *twin = node_get(other, n->key);
-
-        if (!str_eq(n->key, STR("selector")) && !(twin && node_eq(n, twin)))
+        if (!str_has_word(STR("selector targetRef targetRefs"), n->key) &&
+            !(twin && node_eq(n, twin)))
             return false;
     }
-    return spec->count - !!node_get(spec, STR("selector")) ==
-           other->count - !!node_get(other, STR("selector"));
+    return true;
 }
 
-/* Does the policy apply at this gateway, or a copy of it? Under any ALLOW policy, a gateway admits
- * only what is written. */
-static bool is_covered(const struct site_change *x, const struct object *policy,
-                       const struct known_workload *k)
+/* Under any ALLOW policy, a gateway admits only what is written. */
+static bool is_copy(struct world *w, const struct object *policy, const struct object *copy)
 {
-    for (size_t i = 0; i < x->policies.count; i++) {
-        const struct object *o = x->policies.items[i];
+    const struct node *spec, *other;
+    struct arena a;
+    bool is;
 
-        if (o->meta.kind == policy->meta.kind && is_enforced(o) && selects(x->w, o, k) &&
-            (o == policy || (is_allow(o) && is_allow(policy)) ||
-             has_same_rules(&x->w->scratch, policy, o)))
+    if (is_allow(policy) && is_allow(copy))
+        return true;
+    if (!world_may_search(w, 64 * LOOKUP_STEPS))
+        return false;
+    arena_init(&a);
+    spec = encode_spec(policy, &a);
+    other = encode_spec(copy, &a);
+    is = has_rules_of(spec, other) && has_rules_of(other, spec);
+    arena_done(&a);
+    return is;
+}
+
+static bool has_copy_in(struct world *w, const struct object_list *list,
+                        const struct object *policy, const struct known_workload *k)
+{
+    for (size_t i = 0; i < list->count && world_may_search(w, 1); i++) {
+        const struct object *o = list->items[i];
+
+        if (o->meta.kind == policy->meta.kind && selects(w, o, k) && is_copy(w, policy, o))
             return true;
     }
     return false;
 }
 
-static bool is_new_gateway(const struct site_change *x, const struct known_workload *k)
+static bool had_gateway(const struct review *x, const struct known_workload *k)
 {
-    return !(gateway_reaches(x->before, k->ns) && labels_match(&k->labels, &x->was->selector));
+    for (const struct entrance *e = x->route->before; e && world_may_search(x->w, 2); e = e->next) {
+        if (gateway_reaches(e->gateway, k->ns) &&
+            labels_match(&k->labels, &((const struct gateway *)e->gateway->spec)->selector))
+            return true;
+    }
+    return false;
 }
 
-/* Name a gateway that is new to the site and that the policy does not cover, or return an empty
- * text. */
-static struct str find_new_gateway(const struct site_change *x, const struct object *policy)
+static bool had_gateway_of(const struct review *x, const struct entrance *e)
 {
-    const struct known_workload awaited = awaited_by(x->after);
-    struct selection all = gateways_of(x->w, x->after);
+    const struct known_workload awaited = awaited_by(e->gateway);
+    struct selection all = gateways_of(x->w, e->gateway);
     const struct known_workload *k = selection_next(&all);
 
-    if (!k && is_new_gateway(x, &awaited) && !is_covered(x, policy, &awaited))
+    return had_gateway(x, k ? k : &awaited);
+}
+
+static bool misses_gateway(const struct review *x, const struct object *policy,
+                           const struct known_workload *k)
+{
+    return !selects(x->w, policy, k) && !had_gateway(x, k) &&
+           !has_copy_in(x->w, &x->named, policy, k) && !has_copy_in(x->w, &x->general, policy, k);
+}
+
+/* Name a gateway that is new to the route and that the policy does not cover, or return an empty
+ * text. */
+static struct str find_new_gateway(const struct review *x, const struct object *policy,
+                                   const struct object *gateway)
+{
+    const struct known_workload awaited = awaited_by(gateway);
+    struct selection all = gateways_of(x->w, gateway);
+    const struct known_workload *k = selection_next(&all);
+
+    if (!k && misses_gateway(x, policy, &awaited))
         return STR("that is yet to join");
-    for (; k; k = selection_next(&all)) {
-        if (is_new_gateway(x, k) && !is_covered(x, policy, k))
+    for (; k && world_may_search(x->w, 1); k = selection_next(&all)) {
+        if (misses_gateway(x, policy, k))
             return arena_printf(&x->w->scratch, "%.*s/%.*s", STR_ARG(k->ns), STR_ARG(k->name));
     }
     return STR_NONE;
@@ -126,206 +204,369 @@ static struct str find_new_gateway(const struct site_change *x, const struct obj
 
 /* ---- hosts and ports ---- */
 
-static const struct gateway_server *end_of(const struct gateway *g)
-{
-    return g->servers + g->servers_count;
-}
+enum rule_field { BY_HOST = 1, BY_SERVER_NAME = 2, BY_PORT = 4 };
 
-/* What the rules of a policy say of one host and port. */
-struct mention {
-    struct str host, port;
-    bool has_hosts, names_host; /* in `hosts` */
-    bool has_names, names_name; /* as a server name */
-    bool has_ports, names_port;
+/* What a policy says of one entrance. Each operation of a rule counts as a rule. */
+struct verdict {
+    size_t matching; /* rules */
+    size_t deciding; /* those, and the ones that exempt the entrance by name */
+    unsigned misses; /* the fields by which the others fail */
 };
 
-static void note_value(void *arg, enum attribute a, struct str value, const struct node *at)
-{
-    struct mention *m = arg;
+struct rule_test {
+    struct world *w;
+    const struct entrance *e;
+    unsigned fields; /* those that count */
+    unsigned misses;
+    bool is_exempt;
+};
 
-    (void)at;
-    if (a == ATTRIBUTE_REQUEST_HOST) {
-        m->has_hosts = true;
-        m->names_host |= match_host_covers(url_host_of(value), m->host);
-    } else if (a == ATTRIBUTE_REQUESTED_SERVER_NAME) {
-        m->has_names = true;
-        m->names_name |= match_host_covers(value, m->host);
-    } else if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT) {
-        m->has_ports = true;
-        m->names_port |= str_eq(value, m->port);
+static bool names(const struct rule_test *t, enum rule_field field, const struct str *list,
+                  size_t count)
+{
+    for (size_t i = 0; i < count && world_may_search(t->w, 1); i++) {
+        if (field == BY_PORT ? str_uint_or_zero(list[i], UINT16_MAX) == t->e->port
+                             : match_host_covers(url_host_of(list[i]), t->e->host))
+            return true;
+    }
+    return false;
+}
+
+static void test_field(struct rule_test *t, enum rule_field field, const struct authz_condition *c)
+{
+    if (!(t->fields & field))
+        return;
+    if (names(t, field, c->not_values, c->not_values_count))
+        t->is_exempt = true;
+    else if (c->values_count > 0 && !names(t, field, c->values, c->values_count))
+        t->misses |= field;
+}
+
+static void test_operation(struct rule_test *t, const struct authz_operation *o)
+{
+    test_field(t, BY_HOST,
+               &(struct authz_condition){.values = o->hosts,
+                                         .values_count = o->hosts_count,
+                                         .not_values = o->not_hosts,
+                                         .not_values_count = o->not_hosts_count});
+    test_field(t, BY_PORT,
+               &(struct authz_condition){.values = o->ports,
+                                         .values_count = o->ports_count,
+                                         .not_values = o->not_ports,
+                                         .not_values_count = o->not_ports_count});
+}
+
+static void add_rule(struct verdict *v, struct rule_test common, const struct authz_rule *r)
+{
+    for (size_t i = 0; i < r->when_count && world_may_search(common.w, 1); i++) {
+        if (str_eq(r->when[i].key, STR("connection.sni")))
+            test_field(&common, BY_SERVER_NAME, &r->when[i]);
+        if (str_eq(r->when[i].key, STR("destination.port")))
+            test_field(&common, BY_PORT, &r->when[i]);
+    }
+    for (size_t i = 0; i < MAX(r->to_count, 1) && world_may_search(common.w, 1); i++) {
+        struct rule_test t = common;
+
+        if (r->to_count > 0)
+            test_operation(&t, &r->to[i].operation);
+        v->matching += !t.misses && !t.is_exempt;
+        v->deciding += !t.misses || t.is_exempt;
+        v->misses |= t.is_exempt ? 0 : t.misses;
     }
 }
 
-/* Only DENY and CUSTOM leave alone what they do not name. */
-static struct mention mention_of(const struct site_change *x, const struct object *policy,
-                                 struct str host, uint32_t port)
+static bool limits_route(struct world *w, const struct rate_limit *r, const struct entrance *e)
 {
-    const struct authorization_policy *p = policy->spec;
-    struct mention m = {.host = site_bare_host(host),
-                        .port = arena_printf(&x->w->scratch, "%u", port)};
+    const struct virtual_service *vs = e->rules->spec;
 
-    if (policy->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->action != AUTHZ_ALLOW)
-        authorization_each_value(p, note_value, &m);
-    return m;
-}
-
-/* Return a host of the site before the change that the policy is about, or an empty text. */
-static struct str find_covered_host(const struct site_change *x, const struct object *policy)
-{
-    for (const struct gateway_server *s = x->was->servers; s < end_of(x->was); s++) {
-        for (size_t i = 0; i < s->hosts_count; i++) {
-            const struct mention m = mention_of(x, policy, s->hosts[i], s->port.number);
-
-            if (m.names_host || m.names_name ||
-                (!m.has_hosts && !m.has_names && (m.names_port || !m.has_ports)))
-                return m.host;
-        }
-    }
-    return STR_NONE;
-}
-
-static bool had_host(const struct site_change *x, struct str host)
-{
-    for (const struct gateway_server *s = x->was->servers; s < end_of(x->was); s++) {
-        for (size_t i = 0; i < s->hosts_count; i++) {
-            if (str_eq_nocase(site_bare_host(s->hosts[i]), host))
+    for (size_t i = 0; i < r->limits_count && world_may_search(w, 1 + vs->http_count); i++) {
+        for (size_t k = 0; k < vs->http_count; k++) {
+            if (r->limits[i].route.n == 0 || str_eq(r->limits[i].route, vs->http[k].name))
                 return true;
         }
     }
     return false;
 }
 
-/* Return what the policy says of a new host that it misses. Without one, `host` is empty. */
-static struct mention find_new_host(const struct site_change *x, const struct object *policy)
+/* Only DENY and CUSTOM leave alone the hosts and ports that they do not name. */
+static struct verdict judge(struct world *w, const struct object *policy, const struct entrance *e,
+                            unsigned fields)
 {
-    for (const struct gateway_server *s = x->is->servers; s < end_of(x->is); s++) {
-        for (size_t i = 0; i < s->hosts_count; i++) {
-            const struct mention m = mention_of(x, policy, s->hosts[i], s->port.number);
+    const struct authorization_policy *p = policy->spec;
+    struct verdict v = {0};
 
-            if (((m.has_hosts && !m.names_host) || (m.has_names && !m.names_name)) &&
-                !had_host(x, m.host))
-                return m;
-        }
-    }
-    return (struct mention){0};
+    if (policy->meta.kind->id == KIND_RATE_LIMIT)
+        return (struct verdict){limits_route(w, policy->spec, e), 1, 0};
+    if (policy->meta.kind->id != KIND_AUTHORIZATION_POLICY || p->action == AUTHZ_ALLOW)
+        return (struct verdict){1, 1, 0};
+    for (size_t i = 0; i < p->rules_count && world_may_search(w, 1); i++)
+        add_rule(&v, (struct rule_test){.w = w, .e = e, .fields = fields}, &p->rules[i]);
+    return v;
 }
 
-static bool had_port(const struct site_change *x, uint32_t port)
+/* ---- one policy and one route ---- */
+
+#define BY_NAMES (BY_HOST | BY_SERVER_NAME)
+
+struct coverage {
+    const struct object *policy, *former;
+    unsigned fields;              /* at a backend, only BY_HOST: every gateway and port reach it */
+    const struct entrance *first; /* that it covered */
+    size_t needed;                /* the rules that must decide an entrance */
+    bool was_partial;             /* it left a host of the route alone */
+};
+
+/* The restrictions of a site follow its Gateway (sites.c). */
+static bool is_sites_own(const struct object *policy, const struct entrance *e)
 {
-    for (const struct gateway_server *s = x->was->servers; s < end_of(x->was); s++) {
-        if (s->port.number == port && site_server_routes(s, x->trusts_proxies))
-            return true;
-    }
-    return false;
-}
+    const struct str name = policy->meta.name, site = e->gateway->meta.name;
 
-static uint32_t find_new_port(const struct site_change *x, const struct object *policy)
-{
-    for (const struct gateway_server *s = x->is->servers; s < end_of(x->is); s++) {
-        const struct mention m = mention_of(x, policy, STR_NONE, s->port.number);
-
-        if (m.has_ports && !m.names_port && site_server_routes(s, x->trusts_proxies) &&
-            !had_port(x, s->port.number))
-            return s->port.number;
-    }
-    return 0;
-}
-
-/* ---- policies ---- */
-
-static bool is_sites_own(const struct site_change *x, const struct object *policy)
-{
+    if (policy->meta.kind->id != KIND_AUTHORIZATION_POLICY || !site_is_gateway(e->gateway) ||
+        !str_starts(name, site) || name.n <= site.n + 1 || name.p[site.n] != '-')
+        return false;
     for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
-        if (str_eq(policy->meta.name, site_policy_name(&x->w->scratch, x->after->meta.name, i)))
+        if (str_eq(str_sub(name, site.n + 1, name.n - site.n - 1),
+                   str_from(site_restriction_names[i])))
             return true;
     }
     return false;
 }
 
-/* An editor is not told of the policies of other teams. */
-static bool is_candidate(const struct site_change *x, const struct object *o)
+static void find_coverage(const struct review *x, struct coverage *c)
 {
-    const struct world *w = x->w;
+    for (const struct entrance *e = x->route->before; e && world_may_search(x->w, 1); e = e->next) {
+        size_t rules;
 
-    return (str_eq(o->meta.ns, w->root_namespace) || !w->scope ||
-            namespace_list_allows(w->scope->own_namespaces, o->meta.ns)) &&
-           is_enforced(o) && !(o->meta.kind->id == KIND_AUTHORIZATION_POLICY && is_sites_own(x, o));
-}
-
-/* Return the policy as it was before the change, or NULL if it is new. */
-static const struct object *former_version(struct world *w, const struct object *o)
-{
-    return world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name)
-               ? world_replaced(w, &o->meta)
-               : o;
-}
-
-/* A policy that names a host may also be one of the backend, which every gateway and port reach. */
-static void compare_coverage(const struct site_change *x, const struct object *policy)
-{
-    const struct object *former = former_version(x->w, policy);
-    const struct str covered = former ? find_covered_host(x, former) : STR_NONE;
-    struct str label, gateway;
-    struct mention added;
-    uint32_t port;
-
-    if (covered.n == 0)
-        return;
-    label = object_label(&x->w->scratch, &policy->meta);
-    added = find_new_host(x, policy);
-    if (added.host.n) {
-        const bool is_by_host = added.has_hosts && !added.names_host,
-                   is_by_name = added.has_names && !added.names_name;
-
-        UNSAFE(x->c, is_by_host ? FIND_HOST_AVOIDS_POLICY : FIND_SITE_LEAVES_POLICY, NULL,
-               "%.*s restricts %.*s, and would not cover %.*s", STR_ARG(label), STR_ARG(covered),
-               STR_ARG(added.host))
-            ->hint = arena_printf(
-            x->c->f->arena, "first add that to its %s%s%s", is_by_host ? "hosts" : "",
-            is_by_host && is_by_name ? " and " : "", is_by_name ? "connection.sni" : "");
+        c->was_partial |= !judge(x->w, c->former, e, c->fields & BY_NAMES).deciding;
+        if (!judge(x->w, c->former, e, c->fields).matching ||
+            (c->fields != BY_HOST && !is_at_gateway(x->w, c->former, e)))
+            continue;
+        rules = judge(x->w, c->policy, e, c->fields).deciding;
+        c->needed = MAX(c->first ? MIN(c->needed, rules) : rules, 1);
+        c->first = e;
     }
-    if (!selects_any(x->w, former, x->before))
-        return;
-    port = find_new_port(x, policy);
-    if (port)
-        UNSAFE(x->c, FIND_SITE_LEAVES_POLICY, NULL,
-               "%.*s restricts %.*s, but not at its new port %u", STR_ARG(label), STR_ARG(x->site),
-               port)
-            ->hint = STR("first add that to its ports");
-    gateway = find_new_gateway(x, policy);
-    if (gateway.n)
-        UNSAFE(x->c, FIND_SITE_LEAVES_POLICY, NULL,
-               "%.*s has applied to %.*s, but does not select its new gateway %.*s", STR_ARG(label),
-               STR_ARG(x->site), STR_ARG(gateway))
-            ->hint = STR("first apply a copy that selects that gateway");
 }
 
-/* Can the change have added a gateway, a port or a host? */
-static bool is_edited(const struct site_change *x)
+static bool has_host(struct world *w, const struct entrance *list, struct str host)
 {
-    struct arena *a = &x->w->scratch;
-
-    return !str_eq(x->before->meta.ns, x->after->meta.ns) ||
-           gateway_is_scoped(x->before) != gateway_is_scoped(x->after) ||
-           !node_eq(encode_spec(x->before, a), encode_spec(x->after, a));
+    while (list && world_may_search(w, 1) && !str_eq_nocase(list->host, host))
+        list = list->next;
+    return list != NULL;
 }
 
-void site_coverage_check(struct world *w, const struct check *c, const struct object *o)
+static bool has_port(struct world *w, const struct entrance *list, uint32_t port)
 {
-    struct site_change x = {w, c, .after = o, .site = labels_get(&o->meta.labels, STR(SITE_LABEL))};
-    const struct object *mesh;
+    while (list && world_may_search(w, 1) && list->port != port)
+        list = list->next;
+    return list != NULL;
+}
 
-    /* A site that moves to another namespace gets a new Gateway. */
-    x.before = x.site.n ? world_former_site(w, x.site) : NULL;
-    if (!x.before || !is_edited(&x))
-        return;
-    x.was = x.before->spec;
-    x.is = o->spec;
-    mesh = world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
-    x.trusts_proxies = mesh_config_trusts_proxies(mesh ? mesh->spec : NULL);
-    x.policies = related_policies(w, x.was, true);
-    for (size_t i = 0; i < x.policies.count; i++) {
-        if (is_candidate(&x, x.policies.items[i]))
-            compare_coverage(&x, x.policies.items[i]);
+/* Has the change taken the route out of the policy by editing that? */
+static bool is_lifted(const struct review *x, const struct coverage *c)
+{
+    const unsigned fields = c->fields & BY_NAMES;
+
+    if (judge(x->w, c->policy, c->first, fields).matching)
+        return false;
+    for (const struct entrance *e = x->route->after; e; e = e->next) {
+        if (judge(x->w, c->policy, e, fields).matching)
+            return false;
     }
+    return true;
+}
+
+/* Return the document of the change at which to report. */
+static struct check cause_of(const struct review *x, const struct entrance *e)
+{
+    const struct derivation *d = x->w->index->derivation;
+    const struct object *source = d ? derivation_origin(d, &e->gateway->meta).document : NULL;
+    const struct object *suspects[] = {source ? source : e->gateway, x->route->route};
+
+    for (size_t i = 0; i < COUNT(suspects); i++) {
+        const struct object_meta *m = &suspects[i]->meta;
+        const struct object *o = world_touched(x->w, m->kind->id, m->ns, m->name);
+
+        if (o)
+            return (struct check){&o->meta, x->f};
+    }
+    return (struct check){&x->w->touched->items[0]->meta, x->f};
+}
+
+static void report_host(const struct review *x, const struct coverage *c, const struct entrance *e,
+                        unsigned misses)
+{
+    const struct check at = cause_of(x, e);
+
+    UNSAFE(&at, misses & BY_HOST ? FIND_HOST_AVOIDS_POLICY : FIND_SITE_LEAVES_POLICY, NULL,
+           "%.*s restricts %.*s, and would not cover %.*s",
+           STR_ARG(object_label(&x->w->scratch, &c->policy->meta)), STR_ARG(c->first->host),
+           STR_ARG(e->host))
+        ->hint = arena_printf(x->f->arena, "first add that to its %s%s%s",
+                              misses & BY_HOST ? "hosts" : "", misses == BY_NAMES ? " and " : "",
+                              misses & BY_SERVER_NAME ? "connection.sni" : "");
+}
+
+/* Returns true if there is a finding. */
+static bool check_host_and_port(const struct review *x, const struct coverage *c,
+                                const struct entrance *e)
+{
+    struct world *w = x->w;
+    const struct verdict v = judge(w, c->policy, e, c->fields);
+    const bool has_followed = is_sites_own(c->policy, c->first);
+    struct verdict by_names;
+    struct check at;
+
+    if (v.deciding >= c->needed)
+        return false;
+    by_names = judge(w, c->policy, e, c->fields & BY_NAMES);
+    if (by_names.deciding < c->needed) {
+        /* A policy for only some hosts of a route does not concern a further one. */
+        if (!has_followed && (has_host(w, x->route->before, e->host) ||
+                              (c->was_partial && has_host(w, x->route->after, c->first->host))))
+            return false;
+        report_host(x, c, e, by_names.misses);
+        return true;
+    }
+    if (!has_followed && has_port(w, x->route->before, e->port))
+        return false;
+    at = cause_of(x, e);
+    UNSAFE(&at, FIND_SITE_LEAVES_POLICY, NULL, "%.*s restricts %.*s, but not at its new port %u",
+           STR_ARG(object_label(&w->scratch, &c->policy->meta)), STR_ARG(c->first->host), e->port)
+        ->hint = STR("first add that to its ports, or to notPorts to leave it open");
+    return true;
+}
+
+/* Returns true if there is a finding. */
+static bool check_gateway(const struct review *x, const struct coverage *c,
+                          const struct entrance *e)
+{
+    const struct str gateway = find_new_gateway(x, c->policy, e->gateway);
+    struct check at;
+
+    if (gateway.n == 0)
+        return false;
+    at = cause_of(x, e);
+    UNSAFE(&at, FIND_SITE_LEAVES_POLICY, NULL,
+           "%.*s has applied to %.*s, but does not select its new gateway %.*s",
+           STR_ARG(object_label(&x->w->scratch, &c->policy->meta)), STR_ARG(c->first->host),
+           STR_ARG(gateway))
+        ->hint = STR("first apply a copy that selects that gateway");
+    return true;
+}
+
+static void check_entrances(const struct review *x, const struct coverage *c)
+{
+    struct world *w = x->w;
+
+    for (const struct entrance *e = x->route->after; e && world_may_search(w, 1); e = e->next) {
+        const bool is_at_gateways = c->fields != BY_HOST;
+
+        if (is_sites_own(c->policy, e))
+            continue;
+        if (is_at_gateways && judge(w, c->policy, e, BY_NAMES).matching && check_gateway(x, c, e))
+            return;
+        /* A gateway that the route has had without the policy may change freely. */
+        if (is_at_gateways && !is_at_gateway(w, c->policy, e) && had_gateway_of(x, e))
+            continue;
+        if (check_host_and_port(x, c, e))
+            return;
+    }
+}
+
+/* An editor is not told of the policies of other teams, nor held up by them. */
+static void compare_coverage(const struct review *x, const struct object *policy)
+{
+    struct world *w = x->w;
+    const struct object_meta *m = &policy->meta;
+    struct coverage c = {.policy = policy, .fields = BY_NAMES | BY_PORT};
+
+    if (!world_is_binding(w, m->ns))
+        return;
+    c.former = world_touched(w, m->kind->id, m->ns, m->name) ? world_replaced(w, m) : policy;
+    if (!c.former || !selectors_may_restrict(c.former))
+        return;
+    find_coverage(x, &c);
+    if (!c.first && m->kind->id == KIND_AUTHORIZATION_POLICY && !is_allow(policy)) {
+        c.fields = BY_HOST;
+        c.was_partial = false;
+        find_coverage(x, &c);
+        if (c.first && !is_at_backend(w, c.former, c.first->rules))
+            return;
+    }
+    if (c.first && !is_lifted(x, &c))
+        check_entrances(x, &c);
+}
+
+/* ---- all ---- */
+
+static struct object_list restricting_of(struct related *found)
+{
+    struct object_list list = related_sorted(found);
+    size_t count = 0;
+
+    for (size_t i = 0; i < list.count; i++) {
+        if (selectors_may_restrict(list.items[i]))
+            list.items[count++] = list.items[i];
+    }
+    list.count = count;
+    return list;
+}
+
+static void add_naming(struct world *w, struct related *found, const struct entrance *e)
+{
+    struct map seen = {0};
+
+    for (; e; e = e->next) {
+        if (!str_has(e->host, '*') && !map_put(&seen, e->host, w) &&
+            world_may_search(w, 4 * LOOKUP_STEPS + found->list.count / LOOKUP_STEPS))
+            related_add(found, w->index, RELATED_HOST, e->host);
+    }
+    map_done(&seen);
+}
+
+static void check_route(struct review *x)
+{
+    struct related found = {.arena = &x->w->scratch};
+
+    add_naming(x->w, &found, x->route->before);
+    add_naming(x->w, &found, x->route->after);
+    x->named = restricting_of(&found);
+    for (size_t i = 0; i < x->named.count && world_may_search(x->w, LOOKUP_STEPS); i++)
+        compare_coverage(x, x->named.items[i]);
+    for (size_t i = 0; i < x->general.count && world_may_search(x->w, LOOKUP_STEPS); i++)
+        compare_coverage(x, x->general.items[i]);
+}
+
+static bool has_policies(const struct world *w)
+{
+    static const enum kind_id kinds[] = {KIND_AUTHORIZATION_POLICY, KIND_REQUEST_AUTHENTICATION,
+                                         KIND_RATE_LIMIT, KIND_TRAFFIC_EXTENSION, KIND_WASM_PLUGIN};
+    bool has = false;
+
+    for (size_t i = 0; i < COUNT(kinds); i++)
+        has |= world_of_kind(w, kinds[i]).count > 0;
+    return has;
+}
+
+void site_coverage_check(struct world *w, const struct derivation *before, struct findings *f)
+{
+    const size_t steps = w->steps, omitted = w->omitted_searches;
+    struct related found = {.arena = &w->scratch};
+    struct review x = {.w = w, .f = f};
+
+    if (!has_policies(w))
+        return;
+    w->steps = 0; /* the search for warnings must not use up those of this check */
+    x.route = entrances_list_moved(w, before);
+    if (x.route) {
+        related_add_general(&found, w->index);
+        x.general = restricting_of(&found);
+    }
+    for (; x.route && w->omitted_searches == omitted; x.route = x.route->next)
+        check_route(&x);
+    if (w->omitted_searches > omitted)
+        UNSAFE((&(struct check){&w->touched->items[0]->meta, f}), FIND_LIMIT, NULL,
+               "too many comparisons are needed to check that the routes keep their policies")
+            ->hint = STR("apply fewer documents at once, or give them fewer hosts and ports");
+    w->steps = steps;
 }

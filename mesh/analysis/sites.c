@@ -7,7 +7,6 @@
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
-#include "mesh/schema/namespace_list.h"
 
 struct search {
     struct world *w;
@@ -260,7 +259,7 @@ static void search_other_policies(struct search *x)
 {
     const struct gateway_server *s = ((const struct gateway *)x->gateway->spec)->servers;
     const struct virtual_service *vs = spec_of(x, KIND_VIRTUAL_SERVICE);
-    const struct object_list all = related_policies(x->w, x->gateway->spec, false);
+    const struct object_list all = related_policies(x->w, x->gateway->spec);
     const struct object *refusing = NULL;
     struct str named = STR_NONE, missed = STR_NONE;
 
@@ -333,6 +332,12 @@ static void search_rules(struct search *x)
 
 /* ---- all ---- */
 
+static bool has_binding_routes(struct world *w, const struct object *gateway)
+{
+    return world_routes_are_binding(
+        w, world_find(w, KIND_VIRTUAL_SERVICE, gateway->meta.ns, gateway->meta.name));
+}
+
 /* Search the documents of the site itself. */
 static struct search search_site(struct world *w, const struct object *gateway)
 {
@@ -348,7 +353,7 @@ static struct search search_site(struct world *w, const struct object *gateway)
             search_policy(&x, i, policy);
         is_restricted |= policy != NULL;
     }
-    if (is_restricted)
+    if (is_restricted && has_binding_routes(w, gateway))
         search_backends(&x);
     return x;
 }
@@ -501,7 +506,7 @@ struct outside_backend *sites_list_outside(struct world *w)
     for (const struct object *o; (o = pop_last(&all));) {
         if (sites_is_restricted(w, o) &&
             !is_edited(w, KIND_VIRTUAL_SERVICE, o->meta.ns, o->meta.name) &&
-            (!w->scope || namespace_list_allows(w->scope->own_namespaces, o->meta.ns)))
+            has_binding_routes(w, o))
             add_outside(&(struct search){w, o, &w->scratch, NULL}, &list);
     }
     return list;

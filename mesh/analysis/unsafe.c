@@ -7,7 +7,6 @@
 #include "mesh/document/encode.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/site.h"
-#include "mesh/schema/namespace_list.h"
 
 #define KIND_BIT(kind) (UINT64_C(1) << (kind))
 
@@ -95,15 +94,24 @@ static bool is_wanted(size_t row, uint64_t changed)
     return changed == 0 || (checks[row].reads & changed);
 }
 
+/* Of the documents beyond its own and the root namespace, only those can hold up an editor that
+ * restrict the way to its services. These checks tell them from the documents of other teams. */
+static bool is_about_backends(size_t row)
+{
+    return checks[row].check == sites_check_open ||
+           checks[row].check == gateway_protections_check_password ||
+           checks[row].check == gateway_protections_check_sites;
+}
+
 void unsafe_check(struct world *w, const struct object *o, struct findings *f)
 {
-    const bool protects = protection_is_in(o);
+    const bool protects = protection_is_in(o), is_binding = world_is_binding(w, o->meta.ns);
     struct findings own;
 
     findings_init(&own, f->arena);
     for (size_t i = 0; i < COUNT(checks); i++) {
         if (checks[i].kind == o->meta.kind->id && is_wanted(i, w->changed_kinds) &&
-            (protects || checks[i].input == ANY_DOCUMENT))
+            (protects || checks[i].input == ANY_DOCUMENT) && (is_binding || is_about_backends(i)))
             checks[i].check(w, &(struct check){&o->meta, &own},
                             checks[i].input == WITH_NODES ? with_nodes(o, f->arena) : o);
     }
@@ -147,15 +155,14 @@ void validate_find_unsafe(const struct validate_index *index, const struct valid
     world_done(&w);
 }
 
-/* The documents of other namespaces cannot hold up an editor. Those of the change are refused for
- * any unsafe finding, except that a site may be sent again with a gap that it has had. */
+/* The documents of the change are refused for any unsafe finding, except that a site may be sent
+ * again with a gap that it has had. */
 static void note_exposed(void *arg, const struct object *o, const struct finding *x)
 {
     struct world *w = arg;
 
     (void)x;
-    if ((site_is_gateway(o) || !world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name)) &&
-        (!w->scope || namespace_list_allows(w->scope->own_namespaces, o->meta.ns)))
+    if (site_is_gateway(o) || !world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name))
         object_list_add(&w->exposed, &w->scratch, validate_index_find(w->index, &o->meta));
 }
 

@@ -66,8 +66,7 @@ static void check_provider(struct world *w, const struct check *c, const struct 
 #define CHECKS_MAX 7
 
 static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
-    [KIND_GATEWAY] = {gateways_check, sites_check, sites_check_policies, site_coverage_check,
-                      gateway_api_check_name},
+    [KIND_GATEWAY] = {gateways_check, sites_check, sites_check_policies, gateway_api_check_name},
     [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check, merged_routes_check,
                               uncaptured_check, gateway_protections_check_routes,
                               gateway_protections_check_sites, gateway_api_check_name},
@@ -373,6 +372,20 @@ static size_t count_unsafe(struct world *w, const struct object *o)
     return f.unsafe;
 }
 
+/* The editor may have no right to read `o`, so nothing of that is told. */
+static void report_foreign(struct world *w, const struct object *o, struct findings *f)
+{
+    const bool is_of_root = str_eq(o->meta.ns, w->root_namespace);
+
+    findings_add(f, FIND_REFERENCE, SEVERITY_UNSAFE, "this change would let requests bypass %s",
+                 is_of_root ? "a protection of the root namespace"
+                            : "the restrictions of a site in another namespace")
+        ->hint = is_of_root
+                     ? STR("ask an administrator, to whom the same change names the document")
+                     : STR("the services behind that site must require mutual TLS; see "
+                           "weft secure, or ask an administrator");
+}
+
 /* Refuse a change that makes another document unsafe. One that was unsafe does not count. */
 static void check_exposed(struct world *w, const struct trial *t, struct findings *f)
 {
@@ -398,6 +411,10 @@ static void check_exposed(struct world *w, const struct trial *t, struct finding
             continue;
         if (!w->scope || w->scope->restores != RESTORES_ALL)
             findings_refuse_unsafe(f);
+        if (!world_is_own(w, o->meta.ns)) {
+            report_foreign(w, o, f);
+            continue;
+        }
         unsafe_check(w, o, f);
         for (struct finding *x = last ? last->next : f->first; x; x = x->next) {
             x->file = STR_NONE;
@@ -425,12 +442,15 @@ static void check_outside(struct world *w, const struct trial *t, struct finding
     trial_set(t, false);
     world_init(&earlier, t->index, w->scope);
     for (; b; b = b->next) {
+        const struct str site = world_is_own(w, b->gateway->meta.ns)
+                                    ? labels_get(&b->gateway->meta.labels, STR(SITE_LABEL))
+                                    : STR("a site in another namespace");
+
         if (!site_backends_is_outside(&earlier, &b->query))
             findings_add(f, FIND_REFERENCE, SEVERITY_ERROR,
                          "this gives %.*s an endpoint outside the mesh, and whoever reaches that "
                          "bypasses the restrictions of %.*s",
-                         STR_ARG(b->query.host),
-                         STR_ARG(labels_get(&b->gateway->meta.labels, STR(SITE_LABEL))))
+                         STR_ARG(b->query.host), STR_ARG(site))
                 ->hint = STR("join that machine to the mesh; or let a firewall admit only the "
                              "gateway, and publish it as a service of another name with --force");
     }
@@ -464,8 +484,10 @@ void validate_change(struct validate_index *index, const struct object_list *tou
     }
     trial_set(&t, true);
     check_repetition(&w, &t, f);
-    if (f->errors == errors)
+    if (f->errors == errors) {
         check_all(&w, &written, f);
+        site_coverage_check(&w, t.before, f);
+    }
     for (size_t i = 0; i < touched->count; i++) {
         if (t.replaced[i])
             note_lost_hosts(&w, t.replaced[i]);

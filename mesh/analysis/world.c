@@ -5,7 +5,8 @@
 #include "mesh/derive/derive.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/sidecar.h"
-#include "mesh/kinds/site.h"
+#include "mesh/kinds/virtual_service.h"
+#include "mesh/schema/namespace_list.h"
 
 void world_init(struct world *w, const struct validate_index *x, const struct validate_scope *scope)
 {
@@ -18,7 +19,6 @@ void world_done(struct world *w)
 {
     map_done(&w->lost_hosts);
     map_done(&w->places);
-    map_done(&w->former_sites);
     map_done(&w->services);
     map_done(&w->workloads.namespaces);
     multimap_done(&w->workloads.by_key);
@@ -47,6 +47,30 @@ bool world_is_partial(const struct world *w)
     return w->scope && w->scope->is_partial;
 }
 
+bool world_is_own(const struct world *w, struct str ns)
+{
+    return !w->scope || namespace_list_allows(w->scope->own_namespaces, ns);
+}
+
+bool world_is_binding(const struct world *w, struct str ns)
+{
+    return world_is_own(w, ns) || str_eq(ns, w->root_namespace);
+}
+
+/* An editor may name the service of another team only in a private document outside of "default",
+ * or with that team's ReferenceGrant. */
+bool world_routes_are_binding(const struct world *w, const struct object *routes)
+{
+    const struct virtual_service *vs = routes ? routes->spec : NULL;
+    bool is_exported = vs && vs->export_to_count == 0;
+
+    for (size_t i = 0; vs && i < vs->export_to_count; i++)
+        is_exported |= str_eq(vs->export_to[i], STR("*"));
+    return is_exported ||
+           (vs && (world_is_binding(w, routes->meta.ns) ||
+                   str_eq(routes->meta.ns, STR("default")) || world_is_derived(w, routes)));
+}
+
 bool world_is_derived(const struct world *w, const struct object *o)
 {
     return w->index->derivation && derivation_find(w->index->derivation, &o->meta) == o;
@@ -62,21 +86,9 @@ static void index_change(struct world *w)
 {
     if (!w->touched || w->places.count > 0)
         return;
-    for (size_t i = w->touched->count; i-- > 0;) {
-        const struct object *old = w->replaced[i];
-
+    for (size_t i = w->touched->count; i-- > 0;)
         map_put(&w->places, object_label(&w->scratch, &w->touched->items[i]->meta),
                 &w->touched->items[i]);
-        if (old && site_is_gateway(old))
-            map_put(&w->former_sites, labels_get(&old->meta.labels, STR(SITE_LABEL)),
-                    w->replaced[i]);
-    }
-}
-
-const struct object *world_former_site(struct world *w, struct str site)
-{
-    index_change(w);
-    return map_get(&w->former_sites, site);
 }
 
 /* Return the place of that document in `touched`, or NULL. */

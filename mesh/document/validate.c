@@ -131,13 +131,14 @@ static const struct {
     {LOCKED_ANNOTATION, KIND_COUNT},
 };
 
-/* A slip of a letter or two, or the same name under another prefix, such as weft.io/floor. */
+/* A slip of a letter or two, a lost ending as in weft/lock, or the same name under another prefix,
+ * such as weft.io/floor. */
 static bool resembles(struct str key, struct str name)
 {
     struct str prefix;
     const size_t most = name.n > 12 || key.n == name.n ? 2 : 1;
 
-    if (str_distance(key, name, most) <= most)
+    if (str_distance(key, name, most) <= most || (key.n + 2 == name.n && str_starts(name, key)))
         return true;
     return str_cut(&name, '/', &prefix) && str_starts_nocase(key, prefix) && key.n > name.n &&
            str_ends(key, name) && str_has(STR("/."), key.p[key.n - name.n - 1]);

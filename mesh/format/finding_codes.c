@@ -224,7 +224,7 @@ static const struct finding_help codes[] = {
      "or in the same change. Until then the change is refused, also with `--force`."},
     {FIND_SITE_LEAVES_POLICY, "",
      "A policy no longer applies to all requests of a site",
-     "The change gives the site a gateway, a port or a server name to which the policy does not "
+     "The change gives a route a gateway, a port or a server name to which the policy does not "
      "apply. Extend the policy, or apply a copy for the new gateway, first or in the same "
      "change. Until then the change is refused."},
     {FIND_NOT_ACCEPTED, "",

@@ -1,15 +1,22 @@
 /* Which changes of a site let requests avoid a policy. */
 #include "mesh/analysis/validate_set.h"
 
+#include "mesh/derive/derive.h"
 #include "mesh/document/copy.h"
 #include "test/unit/fixtures/doc_world.h"
 
 #define SERVER(port, hosts)                                                                        \
     "{port: {number: " port ", name: p" port ", protocol: HTTP}, hosts: [" hosts "]}"
+#define ROUTES(name, ns, gateway, hosts, backend, more)                                            \
+    "---\napiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: {name: " name        \
+    ", namespace: " ns "}\nspec: {hosts: [" hosts "], gateways: [" gateway "], " more              \
+    "http: [{route: [{destination: {host: " backend "}}]}]}\n"
 #define SITE(ns, gateway, servers)                                                                 \
+    ROUTES("a", ns, "a", "'*'", "web", "")                                                         \
+    GATEWAY(ns, "weft/site: a.test", gateway, servers)
+#define GATEWAY(ns, labels, gateway, servers)                                                      \
     "---\napiVersion: networking.istio.io/v1\nkind: Gateway\nmetadata: {name: a, namespace: " ns   \
-    ", labels: {weft/site: a.test}}\nspec: {selector: {app: " gateway "}, servers: [" servers      \
-    "]}\n"
+    ", labels: {" labels "}}\nspec: {selector: {app: " gateway "}, servers: [" servers "]}\n"
 #define POLICY(kind, app, more)                                                                    \
     "---\napiVersion: security.istio.io/v1\nkind: " kind "\nmetadata: {name: p, namespace: shop}"  \
     "\nspec: {selector: {matchLabels: {app: " app "}}" more "}\n"
@@ -29,22 +36,26 @@ static size_t list_workloads(void *arg, struct arena *a, struct known_workload *
     (void)arg;
     *out = ARENA_ARRAY(a, COUNT(names), struct known_workload);
     for (size_t i = 0; i < COUNT(names); i++) {
-        struct label *app = ARENA_NEW(a, struct label);
+        struct label *app = ARENA_ARRAY(a, 2, struct label);
 
-        *app = (struct label){STR("app"), str_from(names[i])};
+        app[0] = (struct label){STR("app"), str_from(names[i])};
+        app[1] = (struct label){STR("gateway.networking.k8s.io/gateway-name"), app->value};
         (*out)[i] = (struct known_workload){.role = i < 2 ? ROLE_OF_GATEWAY : ROLE_OF_SERVICE,
                                             .ns = STR("shop"),
                                             .name = app->value,
                                             .account = app->value,
-                                            .labels = {app, 1}};
+                                            .labels = {app, i < 2 ? 2 : 1}};
     }
     return COUNT(names);
 }
 
-/* Return the code of the error about a policy that a change causes, or 0. */
-static int refusal_of(const char *stored, const char *sent)
+/* Return the code of the error that a change causes, or 0. Its last documents are deleted. An editor
+ * of `team` is not told of a.test. */
+static int refusal_for(const char *team, const char *stored, const char *sent, size_t deletions)
 {
-    const struct validate_scope scope = {.workloads = list_workloads};
+    const struct validate_scope scope = {.workloads = list_workloads,
+                                         .own_namespaces = str_from(team)};
+    struct derivation *derived;
     struct validate_index *index = validate_index_new(STR("cluster.local"));
     struct docs old, d;
     int code = 0;
@@ -52,17 +63,28 @@ static int refusal_of(const char *stored, const char *sent)
     docs_parse(&old, str_from(stored), SYNTAX_YAML);
     docs_parse(&d, str_from(sent), SYNTAX_YAML);
     CHECK(old.result == 0 && d.result == 0);
-    for (size_t i = 0; i < old.objects.count; i++)
-        validate_index_set(index, object_copy(old.objects.items[i], &old.arena), true);
-    validate_change(index, &d.objects, 0, &scope, &d.findings);
+    for (size_t i = 0; i < old.objects.count; i++) {
+        old.objects.items[i] = object_copy(old.objects.items[i], &old.arena);
+        validate_index_set(index, old.objects.items[i], true);
+    }
+    derived = derive(old.objects.items, old.objects.count, STR("cluster.local"), NULL);
+    validate_index_set_derivation(index, derived);
+    validate_change(index, &d.objects, deletions, &scope, &d.findings);
     for (const struct finding *x = d.findings.first; x; x = x->next) {
         if (x->severity == SEVERITY_ERROR)
             code = (int)x->code;
+        CHECK(!*team || !(str_contains(x->detail, "a.test") || x->object.n));
     }
     validate_index_free(index);
+    derivation_free(derived);
     docs_done(&old);
     docs_done(&d);
     return code;
+}
+
+static int refusal_of(const char *stored, const char *sent)
+{
+    return refusal_for("", stored, sent, 0);
 }
 
 TEST(a_new_gateway_port_or_host_is_compared_with_each_policy_of_the_site)
@@ -123,6 +145,107 @@ TEST(a_change_passes_once_the_policy_or_a_copy_covers_it)
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         if ((refusal_of(rows[i].stored, rows[i].sent) == 0) != rows[i].passes)
+            fail_msg("row %zu", i);
+    }
+}
+
+#define PLAIN(gateway, servers) GATEWAY("shop", "", gateway, servers)
+#define SHARED                  PLAIN("edge", SERVER("80", "'*'"))
+#define ROUTE(name, hosts)      ROUTES(name, "shop", "a", hosts, "web", "")
+#define OF_A                    DENY("edge", "hosts: [a.test], ports: ['80']")
+#define API(kind, name, spec)                                                                      \
+    "---\napiVersion: gateway.networking.k8s.io/v1\nkind: " kind "\nmetadata: {name: " name        \
+    ", namespace: shop}\nspec: {" spec "}\n"
+#define LISTENER(name, port)                                                                       \
+    API("Gateway", name,                                                                           \
+        "gatewayClassName: istio, listeners: [{name: h, protocol: HTTP, port: " port "}]")
+#define HTTP_ROUTE(name, parent, hosts)                                                            \
+    API("HTTPRoute", name,                                                                         \
+        "parentRefs: [{name: " parent "}], hostnames: [" hosts                                     \
+        "], rules: [{backendRefs: [{name: web, port: 80}]}]")
+#define ATTACHED(gateway, operation)                                                               \
+    "---\napiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: p, "       \
+    "namespace: shop}\nspec: {targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, "     \
+    "name: " gateway "}], action: DENY, rules: [{to: [{operation: {" operation "}}]}]}\n"
+
+TEST(any_route_keeps_its_policies_and_other_routes_are_free)
+{
+    enum { LEAVES = FIND_SITE_LEAVES_POLICY, AVOIDS = FIND_HOST_AVOIDS_POLICY };
+    static const char istio[] = SHARED ROUTE("r", "a.test") ROUTE("other", "o.test") OF_A;
+    static const char api[] = LISTENER("edge", "80") LISTENER("front", "80")
+        HTTP_ROUTE("r", "edge", "a.test") HTTP_ROUTE("other", "edge", "o.test")
+            ATTACHED("edge", "hosts: [a.test], ports: ['80']");
+    static const struct {
+        const char *stored, *sent;
+        size_t deletions;
+        int code;
+    } rows[] = {
+        {istio, PLAIN("edge", SERVER("81", "'*'")), 0, LEAVES},
+        {istio, PLAIN("edge", SERVER("81", "'*'")) DENY("edge", "hosts: [a.test], ports: ['81']"),
+         0, 0},
+        {istio, PLAIN("edge", SERVER("81", "'*'")) OF_A, 1, 0},
+        {istio, PLAIN("edge", SERVER("80", "'*'") ", " SERVER("81", "o.test")), 0, 0},
+        {istio, PLAIN("front", SERVER("80", "'*'")), 0, LEAVES},
+        {istio, ROUTE("r", "a.test, b.test"), 0, AVOIDS},
+        {istio, ROUTE("r", "b.test"), 0, AVOIDS},
+        {istio, ROUTE("r", "b.test") DENY("edge", "hosts: [b.test]"), 0, 0},
+        {istio, ROUTE("r", "a.test, b.test") DENY("edge", "hosts: [a.test], notHosts: [b.test]"), 0,
+         0},
+        {istio, ROUTE("renamed", "a.test, b.test") ROUTE("r", "a.test"), 1, AVOIDS},
+        {istio, ROUTE("other", "o.test, b.test"), 0, 0},
+        {istio, ROUTE("new", "b.test"), 0, 0},
+        {SHARED ROUTE("r", "a.test, o.test") OF_A, ROUTE("r", "a.test, o.test, b.test"), 0, 0},
+        {SHARED ROUTE("r", "a.test") DENY("edge", "notHosts: [a.test]"),
+         ROUTE("r", "a.test, b.test"), 0, 0},
+        {SHARED ROUTE("r", "a.test") DENY("db", "hosts: ['*.test']"), ROUTE("r", "a.test, b.org"),
+         0, 0},
+        {BEFORE OF_A, PLAIN("edge", SERVER("81", "a.test")), 0, LEAVES},
+        {api, LISTENER("edge", "81"), 0, LEAVES},
+        {api, LISTENER("edge", "81") ATTACHED("edge", "hosts: [a.test], ports: ['81']"), 0, 0},
+        {api, LISTENER("front", "81"), 0, 0},
+        {api, HTTP_ROUTE("r", "edge", "a.test, b.test"), 0, AVOIDS},
+        {api, HTTP_ROUTE("r", "front", "a.test"), 0, LEAVES},
+        {api, HTTP_ROUTE("r", "front", "a.test") ATTACHED("front", "hosts: [a.test]"), 0, 0},
+        {api, HTTP_ROUTE("r", "front", "a.test") ATTACHED("edge", "hosts: [a.test]"), 1, 0},
+        {api, HTTP_ROUTE("other", "front", "o.test, b.test"), 0, 0},
+        {api, HTTP_ROUTE("new", "edge", "b.test"), 0, 0},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const int code = refusal_for("", rows[i].stored, rows[i].sent, rows[i].deletions);
+
+        if (code != rows[i].code)
+            fail_msg("row %zu: %d", i, code);
+    }
+}
+
+#define DENY_IN(ns, name, rule)                                                                    \
+    "---\napiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: " name     \
+    ", namespace: " ns "}\nspec: {action: DENY, rules: [{" rule "}]}\n"
+#define RESTRICTED(ns, more)                                                                       \
+    GATEWAY(ns, "weft/site: a.test", "later", SERVER("80", "a.test"))                              \
+    ROUTES("a", ns, "a", "a.test", "web.shop.svc.cluster.local", more)                             \
+    DENY_IN(ns, "a-allow", "to: [{operation: {hosts: [a.test]}}]")
+#define STRICT POLICY("PeerAuthentication", "web", ", mtls: {mode: STRICT}")
+#define TOKENS                                                                                     \
+    POLICY("RequestAuthentication", "web", ", jwtRules: [{issuer: i, jwksUri: 'https://i.test/k'}]")
+#define BY_CLAIM "when: [{key: 'request.auth.claims[r]', values: [g]}]"
+
+TEST(an_administrators_documents_hold_up_an_editor_and_those_of_other_teams_do_not)
+{
+    static const struct {
+        const char *stored, *deleted;
+        bool passes;
+    } rows[] = {
+        {STRICT RESTRICTED("default", ""), STRICT, false},
+        {STRICT RESTRICTED("infra", ""), STRICT, false},
+        {STRICT RESTRICTED("bank", "exportTo: [.], "), STRICT, true},
+        {TOKENS DENY_IN("istio-system", "d", BY_CLAIM), TOKENS, false},
+        {TOKENS DENY_IN("bank", "d", BY_CLAIM), TOKENS, true},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        if ((refusal_for("shop", rows[i].stored, rows[i].deleted, 1) == 0) != rows[i].passes)
             fail_msg("row %zu", i);
     }
 }

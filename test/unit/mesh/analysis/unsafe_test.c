@@ -133,6 +133,7 @@ static const struct row {
     {FIND_ANNOTATION, "", FLOOR("annotations: {weft.io/floor"),
      FLOOR("annotations: {example.com/floor")},
     {FIND_ANNOTATION, "", FLOOR("labels: {weft/floor"), FLOOR("annotations: {weft/floor")},
+    {FIND_ANNOTATION, "", NOTED("weft/lock: 'true'", ""), NOTED("weft/look: 'true'", "")},
     {FIND_ANNOTATION, "", NOTED("weft/lockd: 'true'", ""), NOTED("weft/supress: WEFT2101", "")},
     {FIND_SELECTOR_CONFLICT, PEER("z", MODE("PERMISSIVE")), PEER("p", MODE("STRICT")),
      PEER("p", MODE("DISABLE"))},
