@@ -8,8 +8,6 @@
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 
-#define UNNAMED_HOST "any host" /* the key of what also concerns hosts that it does not name */
-
 static struct str key_of(enum relation relation, struct str text, struct arena *a)
 {
     return arena_lower(a, arena_printf(a, "%d %.*s", (int)relation, STR_ARG(text)));
@@ -177,12 +175,6 @@ void related_add_site(struct related *r, const struct validate_index *x, struct 
                               site_policy_name(r->arena, o->meta.name, k));
     }
     related_add(r, x, RELATED_OWNER, arena_printf(r->arena, SITE_OWNER "%.*s", STR_ARG(label)));
-}
-
-void related_add_general(struct related *r, const struct validate_index *x)
-{
-    related_add(r, x, RELATED_HOST, STR("*"));
-    related_add(r, x, RELATED_HOST, STR(UNNAMED_HOST));
 }
 
 struct object_list related_policies(struct world *w, const struct gateway *g)

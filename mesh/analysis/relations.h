@@ -9,7 +9,8 @@
 #include "mesh/kinds/kinds.h"
 
 #define OWNER_ANNOTATION "weft/owner"
-#define SITE_OWNER       "site." /* and the label */
+#define SITE_OWNER       "site."    /* and the label */
+#define UNNAMED_HOST     "any host" /* the key of what also concerns hosts that it does not name */
 
 /* Keys are compared in any case. */
 enum relation {
@@ -32,8 +33,6 @@ void related_add(struct related *r, const struct validate_index *x, enum relatio
                  struct str key);
 void related_add_named(struct related *r, const struct validate_index *x, enum kind_id kind,
                        struct str ns, struct str name);
-/* Add the policies, limits and extensions that name no host, or a wildcard. */
-void related_add_general(struct related *r, const struct validate_index *x);
 /* Add the documents of the site with this label, also those that an edit has left without it. */
 void related_add_site(struct related *r, const struct validate_index *x, struct str label);
 /* Return the documents, each once, in the order of kind, namespace and name. */

@@ -1,8 +1,8 @@
 /* Does a change let requests avoid a policy that has applied to their route?
  *
- * A request enters a route by a gateway, a port and a host name (entrances.h). A policy that applied
- * to some entrance before the change must apply to each gateway, port and host that the change adds,
- * or the change is refused. The same change may edit the policy to that end, or delete it. */
+ * A request enters a route by a gateway, a port and a host name (entrances.h). A policy that
+ * applied to some entrance before the change must apply to each gateway, port and host that the
+ * change adds, or the change is refused. The same change may edit the policy, or delete it. */
 #include "mesh/analysis/entrances.h"
 
 #include "mesh/analysis/relations.h"
@@ -23,7 +23,7 @@ struct review {
     struct findings *f;
     struct object_list general; /* the policies for any host, or for a wildcard */
     const struct moved_route *route;
-    struct object_list named; /* the policies that name a host of the route */
+    struct object_list policies; /* those that may concern the route */
 };
 
 /* ---- gateways ---- */
@@ -181,7 +181,7 @@ static bool misses_gateway(const struct review *x, const struct object *policy,
                            const struct known_workload *k)
 {
     return !selects(x->w, policy, k) && !had_gateway(x, k) &&
-           !has_copy_in(x->w, &x->named, policy, k) && !has_copy_in(x->w, &x->general, policy, k);
+           !has_copy_in(x->w, &x->policies, policy, k);
 }
 
 /* Name a gateway that is new to the route and that the policy does not cover, or return an empty
@@ -204,7 +204,12 @@ static struct str find_new_gateway(const struct review *x, const struct object *
 
 /* ---- hosts and ports ---- */
 
-enum rule_field { BY_HOST = 1, BY_SERVER_NAME = 2, BY_PORT = 4 };
+enum rule_field {
+    BY_HOST = 1,
+    BY_SERVER_NAME = 2,
+    BY_PORT = 4,
+    BY_PART = 8, /* a rule for one host that a wildcard serves counts as one for the wildcard */
+};
 
 /* What a policy says of one entrance. Each operation of a rule counts as a rule. */
 struct verdict {
@@ -232,13 +237,26 @@ static bool names(const struct rule_test *t, enum rule_field field, const struct
     return false;
 }
 
+static bool names_part(const struct rule_test *t, const struct authz_condition *c)
+{
+    for (size_t i = 0; i < c->values_count && world_may_search(t->w, 1); i++) {
+        const struct str host = url_host_of(c->values[i]);
+
+        if (match_host_covers(t->e->host, host) &&
+            multimap_get(&t->w->index->gateway_hosts, host).count == 0)
+            return true;
+    }
+    return false;
+}
+
 static void test_field(struct rule_test *t, enum rule_field field, const struct authz_condition *c)
 {
     if (!(t->fields & field))
         return;
     if (names(t, field, c->not_values, c->not_values_count))
         t->is_exempt = true;
-    else if (c->values_count > 0 && !names(t, field, c->values, c->values_count))
+    else if (c->values_count > 0 && !names(t, field, c->values, c->values_count) &&
+             !(field != BY_PORT && (t->fields & BY_PART) && names_part(t, c)))
         t->misses |= field;
 }
 
@@ -289,8 +307,8 @@ static bool limits_route(struct world *w, const struct rate_limit *r, const stru
 }
 
 /* Only DENY and CUSTOM leave alone the hosts and ports that they do not name. */
-static struct verdict judge(struct world *w, const struct object *policy, const struct entrance *e,
-                            unsigned fields)
+static struct verdict judge_rules(struct world *w, const struct object *policy,
+                                  const struct entrance *e, unsigned fields)
 {
     const struct authorization_policy *p = policy->spec;
     struct verdict v = {0};
@@ -302,6 +320,21 @@ static struct verdict judge(struct world *w, const struct object *policy, const 
     for (size_t i = 0; i < p->rules_count && world_may_search(w, 1); i++)
         add_rule(&v, (struct rule_test){.w = w, .e = e, .fields = fields}, &p->rules[i]);
     return v;
+}
+
+static bool has_host(struct world *w, const struct entrance *list, struct str host)
+{
+    while (list && world_may_search(w, 1) && !match_host_covers(list->host, host))
+        list = list->next;
+    return list != NULL;
+}
+
+static struct verdict judge(const struct review *x, const struct object *policy,
+                            const struct entrance *e, unsigned fields)
+{
+    const bool was_wildcard = str_has(e->host, '*') && has_host(x->w, x->route->before, e->host);
+
+    return judge_rules(x->w, policy, e, fields | (was_wildcard ? BY_PART : 0));
 }
 
 /* ---- one policy and one route ---- */
@@ -337,21 +370,14 @@ static void find_coverage(const struct review *x, struct coverage *c)
     for (const struct entrance *e = x->route->before; e && world_may_search(x->w, 1); e = e->next) {
         size_t rules;
 
-        c->was_partial |= !judge(x->w, c->former, e, c->fields & BY_NAMES).deciding;
-        if (!judge(x->w, c->former, e, c->fields).matching ||
+        c->was_partial |= !judge_rules(x->w, c->former, e, c->fields & BY_NAMES).deciding;
+        if (!judge(x, c->former, e, c->fields).matching ||
             (c->fields != BY_HOST && !is_at_gateway(x->w, c->former, e)))
             continue;
-        rules = judge(x->w, c->policy, e, c->fields).deciding;
+        rules = judge(x, c->policy, e, c->fields).deciding;
         c->needed = MAX(c->first ? MIN(c->needed, rules) : rules, 1);
         c->first = e;
     }
-}
-
-static bool has_host(struct world *w, const struct entrance *list, struct str host)
-{
-    while (list && world_may_search(w, 1) && !str_eq_nocase(list->host, host))
-        list = list->next;
-    return list != NULL;
 }
 
 static bool has_port(struct world *w, const struct entrance *list, uint32_t port)
@@ -366,10 +392,10 @@ static bool is_lifted(const struct review *x, const struct coverage *c)
 {
     const unsigned fields = c->fields & BY_NAMES;
 
-    if (judge(x->w, c->policy, c->first, fields).matching)
+    if (judge(x, c->policy, c->first, fields).matching)
         return false;
     for (const struct entrance *e = x->route->after; e; e = e->next) {
-        if (judge(x->w, c->policy, e, fields).matching)
+        if (judge(x, c->policy, e, fields).matching)
             return false;
     }
     return true;
@@ -411,14 +437,14 @@ static bool check_host_and_port(const struct review *x, const struct coverage *c
                                 const struct entrance *e)
 {
     struct world *w = x->w;
-    const struct verdict v = judge(w, c->policy, e, c->fields);
+    const struct verdict v = judge(x, c->policy, e, c->fields);
     const bool has_followed = is_sites_own(c->policy, c->first);
     struct verdict by_names;
     struct check at;
 
     if (v.deciding >= c->needed)
         return false;
-    by_names = judge(w, c->policy, e, c->fields & BY_NAMES);
+    by_names = judge(x, c->policy, e, c->fields & BY_NAMES);
     if (by_names.deciding < c->needed) {
         /* A policy for only some hosts of a route does not concern a further one. */
         if (!has_followed && (has_host(w, x->route->before, e->host) ||
@@ -463,7 +489,7 @@ static void check_entrances(const struct review *x, const struct coverage *c)
 
         if (is_sites_own(c->policy, e))
             continue;
-        if (is_at_gateways && judge(w, c->policy, e, BY_NAMES).matching && check_gateway(x, c, e))
+        if (is_at_gateways && judge(x, c->policy, e, BY_NAMES).matching && check_gateway(x, c, e))
             return;
         /* A gateway that the route has had without the policy may change freely. */
         if (is_at_gateways && !is_at_gateway(w, c->policy, e) && had_gateway_of(x, e))
@@ -501,14 +527,13 @@ static void compare_coverage(const struct review *x, const struct object *policy
 
 static struct object_list restricting_of(struct related *found)
 {
-    struct object_list list = related_sorted(found);
-    size_t count = 0;
+    const struct object_list all = related_sorted(found);
+    struct object_list list = {0};
 
-    for (size_t i = 0; i < list.count; i++) {
-        if (selectors_may_restrict(list.items[i]))
-            list.items[count++] = list.items[i];
+    for (size_t i = 0; i < all.count; i++) {
+        if (selectors_may_restrict(all.items[i]))
+            object_list_add(&list, found->arena, all.items[i]);
     }
-    list.count = count;
     return list;
 }
 
@@ -524,17 +549,84 @@ static void add_naming(struct world *w, struct related *found, const struct entr
     map_done(&seen);
 }
 
+/* The index cannot list the hosts below a wildcard. */
+static void add_for_wildcards(struct world *w, struct related *found, const struct entrance *e)
+{
+    const struct multimap_list all = world_of_kind(w, KIND_AUTHORIZATION_POLICY);
+
+    while (e && !str_has(e->host, '*'))
+        e = e->next;
+    for (size_t i = 0; e && i < all.count && world_may_search(w, LOOKUP_STEPS); i++)
+        object_list_add(&found->list, found->arena, all.items[i]);
+}
+
 static void check_route(struct review *x)
 {
-    struct related found = {.arena = &x->w->scratch};
+    struct arena a;
+    struct related found = {.arena = &a};
 
+    arena_init(&a);
     add_naming(x->w, &found, x->route->before);
+    add_for_wildcards(x->w, &found, x->route->before);
     add_naming(x->w, &found, x->route->after);
-    x->named = restricting_of(&found);
-    for (size_t i = 0; i < x->named.count && world_may_search(x->w, LOOKUP_STEPS); i++)
-        compare_coverage(x, x->named.items[i]);
     for (size_t i = 0; i < x->general.count && world_may_search(x->w, LOOKUP_STEPS); i++)
-        compare_coverage(x, x->general.items[i]);
+        object_list_add(&found.list, found.arena, x->general.items[i]);
+    x->policies = restricting_of(&found);
+    for (size_t i = 0; i < x->policies.count && world_may_search(x->w, LOOKUP_STEPS); i++)
+        compare_coverage(x, x->policies.items[i]);
+    arena_done(&a);
+}
+
+/* Gateways that have the same key select the same workloads. */
+static void note_gateways(struct world *w, struct map *by_selector, const struct entrance *e)
+{
+    for (const struct object *last = NULL; e; last = e->gateway, e = e->next) {
+        const struct labels *l = &((const struct gateway *)e->gateway->spec)->selector;
+        struct str key;
+
+        if (e->gateway == last)
+            continue;
+        key = arena_printf(&w->scratch, "%d %.*s", gateway_is_scoped(e->gateway),
+                           STR_ARG(e->gateway->meta.ns));
+        for (size_t i = 0; i < l->count && world_may_search(w, key.n); i++)
+            key = arena_printf(&w->scratch, "%.*s %.*s=%.*s", STR_ARG(key),
+                               STR_ARG(l->items[i].key), STR_ARG(l->items[i].value));
+        map_put(by_selector, key, arena_copy(&w->scratch, e, sizeof(*e)));
+    }
+}
+
+static bool is_at_any(struct world *w, const struct object *policy, const struct map *by_selector)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; world_may_search(w, 1) && (e = map_each(by_selector, &i));) {
+        if (is_at_gateway(w, policy, e->value))
+            return true;
+    }
+    return false;
+}
+
+/* Most policies that name no host are those of services, and concern no route. */
+static struct object_list find_general(struct world *w, const struct moved_route *r)
+{
+    struct related found = {.arena = &w->scratch}, unnamed = found;
+    struct map by_selector = {0};
+
+    for (; r; r = r->next) {
+        note_gateways(w, &by_selector, r->before);
+        note_gateways(w, &by_selector, r->after);
+    }
+    related_add(&found, w->index, RELATED_HOST, STR("*"));
+    related_add(&unnamed, w->index, RELATED_HOST, STR(UNNAMED_HOST));
+    for (size_t i = 0; i < unnamed.list.count; i++) {
+        struct object *o = unnamed.list.items[i];
+        const struct object *former = world_replaced(w, &o->meta);
+
+        if (is_at_any(w, o, &by_selector) || (former && is_at_any(w, former, &by_selector)))
+            object_list_add(&found.list, found.arena, o);
+    }
+    map_done(&by_selector);
+    return restricting_of(&found);
 }
 
 static bool has_policies(const struct world *w)
@@ -551,17 +643,14 @@ static bool has_policies(const struct world *w)
 void site_coverage_check(struct world *w, const struct derivation *before, struct findings *f)
 {
     const size_t steps = w->steps, omitted = w->omitted_searches;
-    struct related found = {.arena = &w->scratch};
     struct review x = {.w = w, .f = f};
 
     if (!has_policies(w))
         return;
     w->steps = 0; /* the search for warnings must not use up those of this check */
     x.route = entrances_list_moved(w, before);
-    if (x.route) {
-        related_add_general(&found, w->index);
-        x.general = restricting_of(&found);
-    }
+    if (x.route)
+        x.general = find_general(w, x.route);
     for (; x.route && w->omitted_searches == omitted; x.route = x.route->next)
         check_route(&x);
     if (w->omitted_searches > omitted)

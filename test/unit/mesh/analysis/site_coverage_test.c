@@ -49,8 +49,8 @@ static size_t list_workloads(void *arg, struct arena *a, struct known_workload *
     return COUNT(names);
 }
 
-/* Return the code of the error that a change causes, or 0. Its last documents are deleted. An editor
- * of `team` is not told of a.test. */
+/* Return the code of the error that a change causes, or 0. Its last documents are deleted. An
+ * editor of `team` is not told of a.test. */
 static int refusal_for(const char *team, const char *stored, const char *sent, size_t deletions)
 {
     const struct validate_scope scope = {.workloads = list_workloads,
@@ -200,6 +200,10 @@ TEST(any_route_keeps_its_policies_and_other_routes_are_free)
         {SHARED ROUTE("r", "a.test") DENY("db", "hosts: ['*.test']"), ROUTE("r", "a.test, b.org"),
          0, 0},
         {BEFORE OF_A, PLAIN("edge", SERVER("81", "a.test")), 0, LEAVES},
+        {SHARED ROUTE("r", "'*'") OF_A, PLAIN("edge", SERVER("81", "'*'")), 0, LEAVES},
+        {SHARED ROUTE("r", "'*'") OF_A, ROUTE("r", "a.test, b.test"), 0, 0},
+        {SHARED ROUTE("r", "'*.test'") OF_A, ROUTE("r", "'*.test', b.org"), 0, 0},
+        {istio, ROUTE("r", "'*'"), 0, AVOIDS},
         {api, LISTENER("edge", "81"), 0, LEAVES},
         {api, LISTENER("edge", "81") ATTACHED("edge", "hosts: [a.test], ports: ['81']"), 0, 0},
         {api, LISTENER("front", "81"), 0, 0},
