@@ -377,7 +377,7 @@ static void check_named_hosts(struct search *x, const struct object *other, stru
             const struct str host = site_bare_host(g->servers[i].hosts[k]);
 
             if (!str_eq(host, pattern) && match_host_covers(pattern, host) &&
-                is_first_visit(x, label.p, host))
+                is_first_visit(x, arena_str(&x->w->scratch, label).p, host))
                 check_other_ports(x->w, x->c, other, host);
         }
     }
