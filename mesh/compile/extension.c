@@ -201,7 +201,7 @@ static struct str digest_of(struct arena *a, const struct object *o, const struc
     buf_init(&b, 2 * CONFIG_BYTES);
     buf_printf(&b, "%d %d %d %d %d ", (int)e->kind, (int)e->phase, (int)e->failure, m->always_pulls,
                m->is_network);
-    buf_printf(&b, "%llx ", (unsigned long long)edition_of(o, m));
+    buf_printf(&b, "%d %llx ", e->guards, (unsigned long long)edition_of(o, m));
     add_text(&b, e->name);
     add_text(&b, e->code);
     add_text(&b, m->url);

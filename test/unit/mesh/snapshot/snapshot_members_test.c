@@ -25,6 +25,7 @@ static const struct {
     {"extension", "kind"}, /* `digest` is of this and all that follow */
     {"extension", "phase"},
     {"extension", "failure"},
+    {"extension", "guards"},
     {"extension", "code"},
     {"extension", "module"},
     {"extension", "aliases"},
