@@ -122,4 +122,4 @@ def test_strict_resets_older_connections_but_not_the_agents_without_socket_optio
     db.agent.stop()
     db.as_service = []
     db.start_agent(env=m.old_kernel)
-    assert "the connections that root's programs had" in str(db.status()["notes"])
+    wait_until("the agent reports it", lambda: "run the agent by its unit" in str(db.status()["problems"]))
