@@ -98,12 +98,17 @@ def test_lint_checks_the_set_and_fails_for_a_warning_only_if_asked(m):
     assert m.control.weft(*strict, "--ignore", "WEFT2202", text=text).returncode == 0
 
 
-@pytest.mark.parametrize("target", [["wbe"], ["-n", "shpo"], ["web", "--port", "8008"]])
+@pytest.mark.parametrize("target", [["wbe"], ["-n", "shpo"]])
 def test_secure_does_not_claim_what_it_has_not_done(m, target):
     done = m.control.weft("secure", *target)
     assert done.returncode == 1 and "no effect" in done.stdout and "WEFT21" in done.stderr
     done = m.control.weft("secure", "web")
     assert done.returncode == 0 and "is required" not in done.stdout and "--wait" in done.stdout
+
+
+def test_secure_refuses_a_port_on_which_the_service_does_not_listen(m):
+    done = m.control.weft("secure", "web", "--port", "8008")
+    assert done.returncode == 4 and "listens on 8080" in done.stderr and "nothing was changed" in done.stderr
 
 
 def test_an_egress_gateway_without_its_service_is_reported(m):
