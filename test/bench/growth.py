@@ -23,7 +23,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "harness"))
 
-from growth_shapes import SHAPES, Shape, document  # noqa: E402
+from growth_shapes import SHAPES, WEB, Shape, document  # noqa: E402
 from mesh import Failed, Mesh, Process  # noqa: E402
 
 FACTOR, RATIO_MAX = 10, 20
@@ -79,7 +79,8 @@ def measure(shape: Shape, size: int) -> list[float]:
         web = m.host("web").service("web", 8080, protocol="http").join()
         edge = m.host("edge").service("edge", 0, kind="gateway").join(services="edge")
         agents = (web.agent, edge.agent)
-        m.apply(credential(m.dir))
+        secured = document("PeerAuthentication", "web", {"selector": WEB, "mtls": {"mode": "STRICT"}})
+        m.apply(credential(m.dir) + secured)  # a restricted site needs a closed backend
         rest(m)
         dry_run = server_cost(m, shape.documents(size, 0), "--dry-run")
         before = cpu_ms(*agents)
