@@ -51,6 +51,12 @@ struct service_port {
     bool is_strict;       /* of a workload: its PeerAuthentication takes nothing but mTLS on this port; by catalog_build, else false */
 };
 
+/* An address of an instance, and the port of its service that it stands for. */
+struct routed_address {
+    struct addr at;
+    uint16_t port;
+};
+
 /* A name, its ports and its virtual addresses. */
 struct service {
     struct str key, ns, name, fqdn; /* name: short; for a ServiceEntry host it is the host itself */
@@ -65,6 +71,10 @@ struct service {
     bool is_original_dst; /* resolution NONE: dial where the client was going */
     bool is_named;        /* resolution DYNAMIC_DNS: dial the host that the client names */
     bool yields_name;     /* NAME.mesh means it only in its own namespace */
+    bool routes_by_address; /* calls to the addresses of its instances are routed (by_address.h); by catalog_build, else false */
+    struct routed_address *routed; /* those addresses, in order */
+    size_t routed_count;
+    struct str monitors;  /* as in MONITORS_ANNOTATION */
     struct str sans;      /* subjectAltNames, space-separated */
     struct str session_cookie, session_header; /* by their labels; or empty */
     struct str export_to; /* space-separated as in the document; empty is "*" */

@@ -537,6 +537,11 @@ void traffic_free(struct traffic *t)
     mem_free(t);
 }
 
+const struct history *traffic_history(const struct traffic *t)
+{
+    return t ? t->history : NULL;
+}
+
 void traffic_list_unanswered(const struct traffic *t, struct map *out)
 {
     if (t && t->history)

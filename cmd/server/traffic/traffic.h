@@ -37,6 +37,8 @@ void traffic_write_status(const struct traffic *t, struct json_writer *w);
 /* True if the unhealthy instances of a host may just be restarting: each was serving recently, and
  * another instance of its service takes the calls. `t` may be NULL. */
 bool traffic_may_restart(const struct traffic *t, const struct registry_host *h);
+/* The history as of the last round, for bypass.h, or NULL. `t` may be NULL. */
+const struct history *traffic_history(const struct traffic *t);
 void traffic_metrics(const struct traffic *t, struct buf *out);
 /* Fill an empty map with the services whose last request from a gateway, within an hour, got 502,
  * 503 or 504 from an agent: NAMESPACE/NAME -> its struct history_key. `t` may be NULL. */

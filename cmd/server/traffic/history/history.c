@@ -151,6 +151,16 @@ static struct str pair_of(const struct history_key *k)
     return str_span(k->texts[BY_CALLER], k->texts[BY_SERVICE]);
 }
 
+static bool is_address_route(struct str route)
+{
+    return str_eq(route, STR(HISTORY_BY_ADDRESS)) || str_eq(route, STR(HISTORY_SCRAPE));
+}
+
+bool history_is_by_address(const struct history_key *k)
+{
+    return is_address_route(k->name.route);
+}
+
 static void note_source(struct history *h, const struct history_key *k)
 {
     if (!k->name.is_destination)

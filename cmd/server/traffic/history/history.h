@@ -28,6 +28,10 @@
 #define HISTORY_KEYS_MAX 100000u
 #define HISTORY_GAPS_MAX 200u
 
+/* The routes of calls to an instance's address, to which no rule applies. */
+#define HISTORY_BY_ADDRESS "by address"
+#define HISTORY_SCRAPE     "scrape" /* SCRAPE_HEADER of mesh/schema/by_address.h */
+
 enum dimension {
     BY_CALLER,
     BY_SERVICE,
@@ -102,6 +106,7 @@ void history_add_gap(struct history *h, struct history_gap gap);
 void history_age(struct history *h);
 
 const struct history_key *history_key_at(const struct history *h, uint32_t number);
+bool history_is_by_address(const struct history_key *k);
 bool history_has_outcome(const struct history_key *k, enum outcome o);
 /* Append the text that a key has for this caller or service. */
 void history_party_text(const struct party *p, struct buf *out);
