@@ -251,6 +251,27 @@ static bool sends_to_subset(struct world *w, const struct object *o, struct str 
     return false;
 }
 
+/* Does the checked document belong to a site that follows a split between subsets in `o`? */
+static bool follows_split(const struct check *c, const struct destination *d,
+                          const struct object *o)
+{
+    const struct virtual_service *vs = o->spec;
+    bool is_seen = vs->export_to_count == 0;
+
+    for (size_t i = 0; i < vs->export_to_count; i++) {
+        const struct str ns = str_eq(vs->export_to[i], STR(".")) ? o->meta.ns : vs->export_to[i];
+
+        is_seen |= str_eq(ns, STR("*")) || str_eq(ns, c->m->ns);
+    }
+    if (!is_seen || labels_get(&c->m->labels, STR(SITE_LABEL)).n == 0)
+        return false;
+    for (size_t i = 0; i < vs->http_count; i++) {
+        if (site_is_default_rule(&vs->http[i], (uint16_t)d->port.number))
+            return vs->http[i].route_count > 0 && vs->http[i].route[0].destination.subset.n > 0;
+    }
+    return false;
+}
+
 /* A request is routed once, so the destination's own rules do not apply at a gateway. */
 static void check_bypass(struct world *w, const struct check *c, const struct destination *d,
                          struct str fqdn)
@@ -260,7 +281,7 @@ static void check_bypass(struct world *w, const struct check *c, const struct de
 
     while (o && (world_is_same(c, o) || !sends_to_subset(w, o, fqdn)))
         o = pop_last(&list);
-    if (o)
+    if (o && !follows_split(c, d, o))
         WARN_AS(c, FIND_SUBSETS_BYPASSED, d->node,
                 "requests from the gateway go to all workloads of %.*s: the subsets that %.*s "
                 "chooses do not apply to them",

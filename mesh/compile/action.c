@@ -47,8 +47,15 @@ static void destination_inputs(struct compiler *b, const struct destination *d,
 
 void compile_action_inputs(struct compiler *b, const struct object *o, const struct http_rule *rule)
 {
-    for (size_t i = 0; i < rule->route_count; i++)
-        destination_inputs(b, &rule->route[i].destination, &o->meta);
+    const struct destinations to = compile_site_split(b, o, rule);
+
+    for (size_t i = 0; i < to.count; i++) {
+        const struct rule_destination *d = &to.items[i];
+
+        destination_inputs(b, &d->destination, &o->meta);
+        inputs_text(&b->inputs, d->destination.subset);
+        inputs_number(&b->inputs, (uint64_t)d->destination.port.number << 32 | (uint32_t)d->weight);
+    }
     if (rule->mirror)
         destination_inputs(b, rule->mirror, &o->meta);
     for (size_t i = 0; i < rule->mirrors_count; i++)
@@ -363,9 +370,10 @@ void compile_action(struct vhost_builder *v, const struct object *o, const struc
                     uint16_t port, struct route *r)
 {
     struct arena *a = &v->vhost->part.arena;
+    const struct destinations list = compile_site_split(v->b, o, rule);
     struct targets to;
 
-    compile_targets(v->b, a, rule->route, rule->route_count, &o->meta, port, &to);
+    compile_targets(v->b, a, list.items, list.count, &o->meta, port, &to);
     r->clusters = to.clusters;
     r->cluster_count = to.count;
     r->weight_total = to.total;

@@ -310,6 +310,17 @@ void compile_action(struct vhost_builder *v, const struct object *o, const struc
 void compile_action_inputs(struct compiler *b, const struct object *o,
                            const struct http_rule *rule);
 
+/* ---- site_split.c ---- */
+
+struct destinations {
+    const struct rule_destination *items;
+    size_t count;
+};
+
+/* Return the destinations of a rule of `o`. A site's only service becomes its versions. */
+struct destinations compile_site_split(struct compiler *b, const struct object *o,
+                                       const struct http_rule *rule);
+
 /* ---- vhost.c: route tables and their virtual hosts ---- */
 
 struct table *compile_table_for(struct compiler *b, struct str name);

@@ -46,6 +46,37 @@ struct str site_forwarded_host(const struct virtual_service *vs, const struct ht
     return STR_NONE;
 }
 
+static bool names_mesh(const struct http_rule_match *m)
+{
+    size_t i = 0;
+
+    while (i < m->gateways_count && !str_eq(m->gateways[i], STR("mesh")))
+        i++;
+    return m->gateways_count == 0 || i < m->gateways_count;
+}
+
+static bool matches_all(const struct http_rule_match *m, uint16_t port)
+{
+    const bool has_any_path =
+        m->uri.kind == MATCH_ANY ||
+        (m->uri.kind == MATCH_PREFIX && (m->uri.text.n == 0 || str_eq(m->uri.text, STR("/")))) ||
+        (m->uri.kind == MATCH_REGEX && str_eq(m->uri.text, STR(".*")));
+
+    return has_any_path && m->scheme.kind == MATCH_ANY && m->method.kind == MATCH_ANY &&
+           m->authority.kind == MATCH_ANY && (!m->port || !port || m->port == port) &&
+           m->headers_count + m->without_headers_count + m->query_params_count == 0 &&
+           m->source_labels.count + m->source_namespace.n == 0 && names_mesh(m);
+}
+
+bool site_is_default_rule(const struct http_rule *rule, uint16_t port)
+{
+    bool is_default = rule->match_count == 0;
+
+    for (size_t i = 0; i < rule->match_count && !is_default; i++)
+        is_default = matches_all(&rule->match[i], port);
+    return is_default;
+}
+
 struct str site_policy_name(struct arena *a, struct str site, enum site_restriction which)
 {
     return arena_printf(a, "%.*s-%s", STR_ARG(site), site_restriction_names[which]);

@@ -30,6 +30,9 @@ bool site_is_redirected(const struct virtual_service *vs, struct str host);
 /* Return a Host header with which the rule forwards the requests of visitors. It is empty if the
  * site has only wildcards, or if the rule computes the header. */
 struct str site_forwarded_host(const struct virtual_service *vs, const struct http_rule *rule);
+/* Does a rule of a service take every request of every caller to this port? The first such rule has
+ * the split between versions that the service's sites follow. Port 0 stands for any. */
+bool site_is_default_rule(const struct http_rule *rule, uint16_t port);
 struct str site_policy_name(struct arena *a, struct str site, enum site_restriction which);
 /* Return the port for a destination of `routes` that names none: the only one of its service, or
  * the one of SITE_PORTS_ANNOTATION while the service has that beside others. Otherwise 0. */

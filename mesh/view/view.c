@@ -13,6 +13,7 @@
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/rate_limit.h"
+#include "mesh/kinds/site.h"
 #include "mesh/kinds/telemetry.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/kinds/wasm.h"
@@ -40,6 +41,11 @@ static void want_host(struct view_builder *x, struct str host, struct str ns)
 
     record_name(x, VIEW_HOST, fqdn, STR_NONE);
     for (; s; s = s->same_name) {
+        const struct object *o =
+            x->has_sites && view_sees(x, s) ? find_object(x, KIND_SERVICE, s->ns, s->name) : NULL;
+
+        if (o)
+            view_put_object(&x->to, o);
         if (!view_sees(x, s) || map_get(&x->wanted, s->key))
             continue;
         map_put(&x->wanted, s->key, x);
@@ -317,6 +323,7 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
         for (const struct binding *b = map_get(&bindings, name); b; b = b->next) {
             if (!view_is_exported(x, b->rule))
                 continue;
+            x->has_sites |= site_virtual_service(b->rule) != NULL;
             view_put_object(&x->to, b->rule);
             want_destinations(x, b->rule);
         }

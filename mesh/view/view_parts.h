@@ -23,6 +23,7 @@ struct view_builder {
     struct map wanted;        /* service keys whose rules and endpoints go along */
     struct map providers;     /* names of the extension providers that the host uses */
     bool wants_listings;
+    bool has_sites;  /* as a gateway; it needs the selectors of Services to tell versions */
     bool is_reserve; /* Credentials are left out */
     struct arena arena;
 };
