@@ -54,9 +54,18 @@ static void check_account_of(struct world *w, const struct check *c, const struc
     struct workload_query q = {.roles = ROLES_ALL, .ns = c->m->ns, .account = name};
 
     (void)str_cut(&q.account, '/', &q.ns); /* the namespace is optional */
-    if (!str_starts(q.account, STR("host-")) && !workloads_first(w, q) &&
-        !world_find(w, KIND_SERVICE_ACCOUNT, q.ns, q.account) &&
-        (is_own || !trusts_other(w, STR_NONE)))
+    if (!is_own && trusts_other(w, STR_NONE))
+        return;
+    if (str_starts(q.account, STR("host-"))) {
+        const struct str id = str_sub(q.account, strlen("host-"), q.account.n);
+
+        if (w->scope->has_member && !w->scope->has_member(w->scope->arg, id))
+            WARN_AS(c, FIND_UNKNOWN_CALLER, at,
+                    "the host with the account %.*s is not in the mesh, so no caller matches",
+                    STR_ARG(q.account))
+                ->hint =
+                STR("a host that joins anew gets another account; weft get hosts has the IDs");
+    } else if (!workloads_first(w, q) && !world_find(w, KIND_SERVICE_ACCOUNT, q.ns, q.account))
         WARN_AS(c, FIND_UNKNOWN_CALLER, at,
                 "no workload has the account %.*s/%.*s, so no caller matches", STR_ARG(q.ns),
                 STR_ARG(q.account));

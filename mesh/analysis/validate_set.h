@@ -54,6 +54,7 @@ struct validate_scope {
     enum restoration restores;
     void *arg;
     bool (*knows_host)(void *arg, struct str fqdn, struct str ns); /* is the name registered? */
+    bool (*has_member)(void *arg, struct str id); /* is a host with this ID in the mesh? */
     /* These two allocate in `a`, and return the count. */
     size_t (*service_ports)(void *arg, struct str fqdn, struct arena *a, struct service_port **out);
     size_t (*workloads)(void *arg, struct arena *a, struct known_workload **out);

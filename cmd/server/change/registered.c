@@ -1,5 +1,7 @@
 #include "cmd/server/change/registered.h"
 
+#include <ctype.h>
+
 #include "cmd/cli/credential.h"
 #include "cmd/server/publish/label_grants.h"
 #include "mesh/kinds/gateway.h"
@@ -24,6 +26,21 @@ static bool knows_host(void *arg, struct str fqdn, struct str ns)
 {
     (void)ns; /* any namespace's service may be a destination */
     return find_service(arg, fqdn) != NULL;
+}
+
+/* An account has the ID in lower case. */
+static bool has_member(void *arg, struct str id)
+{
+    const struct server_state *s = arg;
+    const struct registry_host *h;
+    char upper[REGISTRY_ID_MAX];
+
+    if (id.n > sizeof(upper))
+        return false;
+    for (size_t i = 0; i < id.n; i++)
+        upper[i] = (char)toupper((unsigned char)id.p[i]);
+    h = registry_host(s->registry, (struct str){upper, id.n});
+    return h && h->state != REGISTRY_EJECTED;
 }
 
 static struct service_port *ports_of(const struct registry_port *from, size_t count,
@@ -121,6 +138,7 @@ struct validate_scope registered_scope(struct server_state *s)
     return (struct validate_scope){.trust_domain = s->settings.trust_domain,
                                    .root_namespace = s->settings.root_namespace,
                                    .knows_host = knows_host,
+                                   .has_member = has_member,
                                    .service_ports = service_ports,
                                    .workloads = workloads,
                                    .gateway_ns = gateway_ns,
