@@ -12,6 +12,7 @@
 #include "cmd/server/api/dispatch/api_slices.h"
 #include "cmd/server/api/dispatch/operation.h"
 #include "cmd/server/api/dispatch/peer_query.h"
+#include "cmd/server/api/routes/bypass_warning.h"
 #include "cmd/server/api/routes/envoy_warning.h"
 #include "cmd/server/api/routes/site_watch.h"
 #include "cmd/server/auth/audit.h"
@@ -285,6 +286,7 @@ static bool examine(struct change *x)
     if (!impact_step(&q->impact, q->response->call.server, x, &q->job.result))
         return false;
     envoy_warning_add(&q->response->call, x, &q->impact);
+    bypass_warning_add(&q->response->call, x, &q->job.result);
     return true;
 }
 

@@ -1,0 +1,84 @@
+#include "cmd/server/api/routes/bypass_warning.h"
+
+#include "cmd/server/api/call/api_call.h"
+#include "cmd/server/auth/read_access.h"
+#include "cmd/server/change/change.h"
+#include "cmd/server/publish/publish.h"
+#include "cmd/server/traffic/bypass.h"
+#include "cmd/server/traffic/history/history.h"
+#include "cmd/server/traffic/traffic.h"
+#include "mesh/kinds/gateway_api.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/virtual_service.h"
+
+/* Limit (Documents): Services for which one change names the callers that bypass its routes.
+ * If exceeded: Those of further services are not named. */
+#define BYPASS_WARNINGS_MAX 50u
+
+static void add_service(const struct catalog *all, struct str host, struct str ns, struct arena *a,
+                        struct map *routed)
+{
+    struct service *s = map_get(&all->services_by_fqdn, model_fqdn(a, host, ns, all->domain));
+
+    if (s)
+        map_put(routed, arena_printf(a, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name)), s);
+}
+
+/* Add the services whose calls the document routes, by "NAMESPACE/NAME". */
+static void add_services(const struct catalog *all, const struct object *o, struct arena *a,
+                         struct map *routed)
+{
+    const struct virtual_service *vs = o->spec;
+    const struct gwapi_route *route = o->spec;
+
+    if (o->meta.kind->id == KIND_VIRTUAL_SERVICE && virtual_service_is_for_mesh(vs)) {
+        for (size_t i = 0; i < vs->hosts_count; i++)
+            add_service(all, vs->hosts[i], o->meta.ns, a, routed);
+    }
+    for (size_t i = 0; kind_is_route(o->meta.kind->id) && i < route->parents_count; i++) {
+        const struct gwapi_parent *p = &route->parents[i];
+
+        if (gwapi_parent_is_service(p))
+            add_service(all, p->name, p->ns.n ? p->ns : o->meta.ns, a, routed);
+    }
+}
+
+static void warn(const struct api_call *c, struct change *x, const struct history *h,
+                 const struct service *s)
+{
+    const struct str text =
+        bypass_describe(s, bypass_find(c->server, h, s, STR_NONE, x->arena), x->arena);
+
+    if (text.n)
+        findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING, "%.*s", STR_ARG(text));
+}
+
+void bypass_warning_add(const struct api_call *c, struct change *x, const struct change_result *r)
+{
+    const struct history *h = traffic_history(c->api->traffic);
+    const struct map_entry *e;
+    struct map routed = {0};
+    size_t count = 0;
+
+    for (size_t i = 0; h && i < r->count; i++) {
+        if (r->results[i] != REVISION_UNCHANGED && !change_deletes(x, i))
+            add_services(publish_catalog(c->server->publish), x->objects.items[i], x->arena,
+                         &routed);
+    }
+    for (size_t i = 0; h && routed.count > 0 && count < BYPASS_WARNINGS_MAX &&
+                       (e = map_each(&h->keys.by_text, &i));) {
+        const struct history_key *k = e->value;
+        const struct party *to = &k->name.edge.to;
+        const struct service *s;
+
+        if (!history_is_by_address(k) && k->name.edge.from.kind != PARTY_ADDRESS)
+            continue;
+        s = map_del(&routed,
+                    arena_printf(x->arena, "%.*s/%.*s", STR_ARG(to->ns), STR_ARG(to->name)));
+        if (s && read_access_allows(&c->caller, s->ns)) {
+            warn(c, x, h, s);
+            count++;
+        }
+    }
+    map_done(&routed);
+}
