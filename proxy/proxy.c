@@ -921,6 +921,11 @@ struct aliases *proxy_aliases(struct proxy *p)
     return &p->shared.aliases;
 }
 
+struct policy_counts *proxy_policy_counts(struct proxy *p)
+{
+    return &p->shared.policies;
+}
+
 struct plaintext *proxy_plaintext(struct proxy *p)
 {
     return &p->shared.plaintext;

@@ -50,7 +50,7 @@ Latency: integer[][]. A histogram of pairs [milliseconds, count]. It is not cumu
 RecentCall:
   (about): >-
     A request or a connection. With `kinds` it stands for all calls of its kind, and with `avoided`
-    it is an endpoint that the host avoids.
+    it is an endpoint that the host avoids. With `trials` or `outside` it is about the host.
   host?: string. The host that reports it; only from a server.
   time?: time
   reporter?: (source|destination)
@@ -65,7 +65,14 @@ RecentCall:
   # kinds
   side?: (gateway|inbound|outbound)
   from? to? authority?: string
-  mtlsDisabled? mutual? direct?: boolean
+  mtlsDisabled? mutual? direct? older?: boolean
+  # trials
+  callers?:
+    - service caller: string
+      calls: integer
+      last: time
+  # outside
+  services? listening?: string[]
   # avoided
   cluster? endpointHost? cause?: string
   until?: time

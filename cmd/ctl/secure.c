@@ -7,8 +7,10 @@
 #include "cmd/ctl/change_print.h"
 #include "cmd/operation/change_wait.h"
 #include "cmd/operation/secure_policy.h"
+#include "cmd/operation/service_lookup.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/finding_codes.h"
+#include "mesh/format/json.h"
 
 const struct flag secure_flags[SECURE_FLAGS] = {
     {"namespace", 'n', FLAG_TEXT, "NAME",
@@ -119,6 +121,21 @@ static bool may_be_overruled(const struct node *answer)
     return has_warning(answer, FIND_SELECTOR_CONFLICT) && !secure_changes_ports(answer);
 }
 
+static void print_outside(const struct node *answer)
+{
+    const struct node *first = node_first(answer, "outside");
+
+    if (first)
+        printf("these ports are outside the mesh and stay open; weft service discover on the host "
+               "proposes services for them:\n");
+    for (const struct node *host = first; host; host = host->next) {
+        printf("  %.*s:", STR_ARG(node_text(host, "host")));
+        for (const struct node *n = node_first(host, "listening"); n; n = n->next)
+            printf(" %.*s", STR_ARG(n->text));
+        putchar('\n');
+    }
+}
+
 static int print_check(const struct node *answer, const struct secure_target *t)
 {
     const struct node *refused = node_get(answer, STR("refused"));
@@ -140,7 +157,38 @@ static int print_check(const struct node *answer, const struct secure_target *t)
     }
     print_containers(refused);
     print_unknown(refused);
+    print_outside(answer);
     return secure_has_findings(answer) ? EXIT_FINDINGS : EXIT_DONE;
+}
+
+static bool has_namespace(const struct node *host, const struct secure_target *t)
+{
+    const struct node *n = node_first(host, "services");
+    struct str rest, ns;
+
+    for (; n && !t->is_mesh; n = n->next) {
+        rest = n->text;
+        if (str_cut(&rest, '/', &ns) && str_eq(ns, t->ns))
+            break;
+    }
+    return n != NULL;
+}
+
+/* Add "outside" to the response: the target's hosts with ports that no service has. It stays empty
+ * for a credential that may not ask the agents. */
+static void add_outside(struct call *c, const struct secure_target *t)
+{
+    struct node *list = node_new(&c->arena, NODE_LIST);
+    struct call q;
+
+    call_init(&q, t->args);
+    for (const struct node *n = service_ask_hosts(&q, "outside", t->ns, t->service); n;
+         n = n->next) {
+        if (node_first(n, "listening") && has_namespace(n, t))
+            node_append(list, node_copy(&c->arena, n));
+    }
+    node_set(c->root, STR("outside"), list);
+    (void)call_done(&q, EXIT_DONE);
 }
 
 static int print_stored(const struct node *answer, const struct secure_target *t, bool waits)
@@ -161,6 +209,16 @@ static int print_stored(const struct node *answer, const struct secure_target *t
     return EXIT_DONE;
 }
 
+static void print_json(const struct node *answer)
+{
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX / 2);
+    json_write(answer, 0, &text);
+    printf("%.*s\n", STR_ARG(buf_str(&text)));
+    buf_done(&text);
+}
+
 static int send_document(const struct args *a, const struct secure_target *t, struct str document)
 {
     bool is_check = args_has(a, "check"),
@@ -172,8 +230,10 @@ static int send_document(const struct args *a, const struct secure_target *t, st
     call_init(&c, a);
     code = secure_apply(&c, is_check ? "dryRun=true" : query,
                         str_from(args_text(a, "message", "weft secure")), document);
+    if (code < 0 && is_check)
+        add_outside(&c, t);
     if (code < 0 && is_json) {
-        printf("%.*s\n", STR_ARG(buf_str(&c.body)));
+        print_json(c.root);
     } else if (code < 0) {
         change_print_warnings(c.root);
     }

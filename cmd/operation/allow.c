@@ -166,20 +166,22 @@ static int plan_removal(struct allow *x)
 
 /* ---- the preview ---- */
 
-/* Count the recent calls that the change refuses, which the preview lists. */
-static size_t count_refused_calls(const struct node *preview)
+/* Count the recent calls on which the change has this effect. The preview lists them. */
+static size_t count_calls(const struct node *preview, struct str effect)
 {
     size_t count = 0;
 
     for (const struct node *n = node_first(preview, "calls.affected"); n; n = n->next)
-        count += str_eq(node_text(n, "effect"), STR("refused"));
+        count += str_eq(node_text(n, "effect"), effect);
     return count;
 }
 
 /* The first ALLOW policy of a service refuses everybody whom it does not name. */
 static int check_other_callers(struct allow *x, const struct node *preview)
 {
-    const size_t refused = count_refused_calls(preview);
+    const size_t refused = count_calls(preview, STR("refused")),
+                 reset = count_calls(preview, STR("reset"));
+    const bool has_others = refused > 0 || x->others->count > 0 || !x->knows_others;
 
     if (x->removes && !node_get(x->service, STR("held")))
         allow_warn_of_use(x);
@@ -194,12 +196,12 @@ static int check_other_callers(struct allow *x, const struct node *preview)
                  service_name_identity(x->call, n->text, node_text(x->service, "trustDomain")))));
     if (!x->knows_others)
         tell(x->args, TELL_FACT, "this credential may not see who has called it");
-    if ((refused == 0 && x->others->count == 0 && x->knows_others) || args_has(x->args, "force") ||
-        args_has(x->args, "dry-run"))
+    if ((!has_others && reset == 0) || args_has(x->args, "force") || args_has(x->args, "dry-run"))
         return -1;
     tell(x->args, TELL_ERROR, "nothing was changed; %s",
          x->others->count ? "add --keep to allow these callers too, or --force to refuse them"
-                          : "add --force to refuse its other callers");
+         : has_others     ? "add --force to refuse its other callers"
+                      : "restart the programs whose connections would be reset, or add --force");
     return EXIT_CONFLICT;
 }
 

@@ -292,6 +292,16 @@ void allow_warn_of_use(struct allow *x)
              x->args->rest[0], STR_ARG(x->service_name));
 }
 
+static void add_addresses(struct allow *x, const struct node *first)
+{
+    for (const struct node *n = first; n; n = n->next) {
+        struct cidr block;
+
+        if (cidr_parse(node_text(n, "address"), &block))
+            add_other(x, node_text(n, "address"));
+    }
+}
+
 void allow_find_others(struct allow *x)
 {
     const struct str app = node_text(node_first(x->service, "endpoints.workloads"), "labels.app");
@@ -299,11 +309,7 @@ void allow_find_others(struct allow *x)
     const struct node *plain = secure_plain_callers(x->call, node_text(x->service, "namespace"),
                                                     app.n ? app : node_text(x->service, "name"));
 
-    for (const struct node *n = node_first(plain, "callers"); n; n = n->next) {
-        struct cidr block;
-
-        if (cidr_parse(node_text(n, "address"), &block))
-            add_other(x, node_text(n, "address"));
-    }
+    add_addresses(x, node_first(plain, "callers"));
+    add_addresses(x, node_first(plain, "joined"));
     x->knows_others = knows_members && plain;
 }

@@ -4,6 +4,8 @@
 
 #include "cmd/cli/get_pages.h"
 #include "cmd/cli/tell.h"
+#include "mesh/base/limits.h"
+#include "mesh/format/json_writer.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/missing_service.h"
 
@@ -131,4 +133,24 @@ struct str service_name_identity(struct call *c, struct str identity, struct str
             return arena_printf(&c->arena, "host:%.*s", STR_ARG(node_text(c->root, "name")));
     }
     return arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(ns), STR_ARG(account));
+}
+
+const struct node *service_ask_hosts(struct call *c, const char *subject, struct str ns,
+                                     struct str name)
+{
+    struct buf body;
+    struct json_writer w = json_writer(&body);
+    struct err ignored;
+    int rc;
+
+    buf_init(&body, LIMIT_OBJECT_BYTES);
+    json_object(&w, NULL);
+    json_bool(&w, subject, true);
+    if (name.n)
+        json_str(&w, "service", arena_printf(&c->arena, "%.*s.%.*s", STR_ARG(name), STR_ARG(ns)));
+    json_end(&w);
+    rc = call_send(c, "POST", STR("/v1/requests"), "application/json", "application/json",
+                   buf_str(&body), &ignored);
+    buf_done(&body);
+    return rc == 0 && c->status == 200 ? node_first(c->root, "items") : NULL;
 }

@@ -17,3 +17,7 @@ int service_require(struct call *c, struct str name, bool may_guess, const struc
 struct str service_label(struct arena *a, const struct node *service);
 /* Shorten an identity or principal for people: "host:NAME", "NAMESPACE/ACCOUNT", or as it is. */
 struct str service_name_identity(struct call *c, struct str identity, struct str trust_domain);
+/* Ask the agents for one `subject` of POST /v1/requests, and return the first item or NULL. With an
+ * empty name, the hosts of all services are asked. */
+const struct node *service_ask_hosts(struct call *c, const char *subject, struct str ns,
+                                     struct str name);

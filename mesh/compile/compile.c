@@ -13,6 +13,7 @@
 #include "mesh/compile/parts.h"
 #include "mesh/compile/tls_rules.h"
 #include "mesh/document/decode.h"
+#include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
@@ -439,6 +440,8 @@ static void fill_root(struct compiler *b)
     struct snapshot *s = b->out;
 
     s->revision = b->c->revision;
+    for (size_t i = 0; i < b->authorization_count; i++)
+        s->trials ^= authorization_is_dry_run(b->authorizations[i]) ? b->authorizations[i]->digest : 0;
     s->epoch = arena_str(&s->arena, b->c->epoch);
     s->trust_domain = arena_str(&s->arena, b->c->trust_domain);
     s->node = arena_str(&s->arena, b->self->host);

@@ -600,6 +600,7 @@ struct snapshot {
     struct tcp_probes probes; /* towards the clients of gateways (MeshConfig.tcpKeepalive) */
     int64_t detection_ms; /* for the first bytes on ports of agents, but for gateways' (MeshConfig.protocolDetectionTimeout); 0: no end */
     uint64_t revision; /* config revision it was built from */
+    uint64_t trials;   /* a digest of the AuthorizationPolicies that are on trial; 0: none */
     struct str epoch;
     struct str trust_domain, node; /* node: host name */
     struct addr address;           /* the host's own, port 0; family 0: unknown */

@@ -839,6 +839,7 @@ static const struct shape tls_rules_shape = SHAPE(tls_rule_rows);
 
 static const struct member snapshot_rows[] = {
     MEMBER("revision", struct snapshot, revision),
+    MEMBER("trials", struct snapshot, trials, .is_optional = true),
     MEMBER("epoch", struct snapshot, epoch),
     MEMBER("trustDomain", struct snapshot, trust_domain),
     MEMBER("node", struct snapshot, node),

@@ -135,7 +135,7 @@ static void predict_refusal(const struct logged_call *c)
     recorder_add_kind(&c->worker->recorder, &s);
     for (size_t i = 0; i < l->policy_count; i++) {
         if (is_on_trial(&l->policies[i])) {
-            policy_counts_add(&p->policies, &l->policies[i], NULL);
+            policy_counts_add(&p->policies, &l->policies[i], NULL, &s);
             report(c, PROBLEM_NOTE, "once the policy on trial is enforced, the guard would refuse");
             return;
         }
@@ -146,6 +146,7 @@ static void predict_refusal(const struct logged_call *c)
 
 struct trial {
     struct policy_counts *counts;
+    const struct stream_info *call;
     bool has_matched;
 };
 
@@ -156,7 +157,7 @@ static void count_match(void *arg, const struct policy_set *set,
 
     if (!is_on_trial(set))
         return;
-    policy_counts_add(t->counts, set, rule);
+    policy_counts_add(t->counts, set, rule, t->call);
     t->has_matched = true;
 }
 
@@ -167,9 +168,9 @@ static void try_policies(const struct logged_call *c, struct str identity)
     const struct stream requests[] = {
         {.in_head = {.method = STR("GET"), .path = STR("/")}},
         {.in_head = {.method = STR("POST"), .path = STR("/any/other/path")}}};
-    struct trial trial = {.counts = &c->worker->proxy->policies};
     struct connection_info client = as_inbound(c);
     struct stream_info s = describe(c, &client, OUTCOME_NONE);
+    struct trial trial = {.counts = &c->worker->proxy->policies, .call = &s};
     struct identity peer;
     struct arena arena;
     struct err ignored; /* the caller then matches no principal */

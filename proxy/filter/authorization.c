@@ -10,7 +10,7 @@ static void count(void *arg, const struct policy_set *set, const struct authoriz
 {
     struct filter_run *run = arg;
 
-    policy_counts_add(&run->chain->worker->proxy->policies, set, r);
+    policy_counts_add(&run->chain->worker->proxy->policies, set, r, run->chain->info);
 }
 
 enum filter_verdict authorization_judge(struct filter_run *r, const struct policy_set *sets,

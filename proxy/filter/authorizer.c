@@ -58,7 +58,7 @@ static enum filter_verdict refuse(struct filter_run *r, enum outcome why, unsign
 {
     const struct authorizer_state *state = (void *)r->state;
 
-    policy_counts_add(&r->chain->worker->proxy->policies, state->set, state->rule);
+    policy_counts_add(&r->chain->worker->proxy->policies, state->set, state->rule, r->chain->info);
     filter_refusal(r, why, status, -1, answer);
     return FILTER_REPLY;
 }
@@ -344,7 +344,7 @@ static bool find_rule(struct filter_run *r)
                                                     : NULL;
 
         if (rule && set->is_dry_run)
-            policy_counts_add(&r->chain->worker->proxy->policies, set, rule);
+            policy_counts_add(&r->chain->worker->proxy->policies, set, rule, r->chain->info);
         else if (rule)
             *state = (struct authorizer_state){.set = set, .rule = rule};
     }

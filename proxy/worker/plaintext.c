@@ -97,7 +97,8 @@ static struct plaintext_caller *find(struct plaintext *p, const struct addr *cal
     return c;
 }
 
-void plaintext_enter(struct plaintext *p, const struct addr *caller, uint16_t port, int64_t wall_ms)
+static void enter(struct plaintext *p, const struct addr *caller, uint16_t port, int64_t wall_ms,
+                  bool is_older)
 {
     struct plaintext_caller *c;
 
@@ -107,13 +108,15 @@ void plaintext_enter(struct plaintext *p, const struct addr *caller, uint16_t po
         set_mutual(p, c, false);
         c->was_mutual_last = false;
         c->open++;
+        c->older += is_older;
         c->last_ms = wall_ms;
         note_change(p, c);
     }
     pthread_mutex_unlock(&p->lock);
 }
 
-void plaintext_leave(struct plaintext *p, const struct addr *caller, uint16_t port, int64_t wall_ms)
+static void leave(struct plaintext *p, const struct addr *caller, uint16_t port, int64_t wall_ms,
+                  bool is_older)
 {
     struct plaintext_caller *c;
 
@@ -121,12 +124,35 @@ void plaintext_leave(struct plaintext *p, const struct addr *caller, uint16_t po
     c = find(p, caller, port, false);
     if (c && c->open > 0) {
         c->open--;
+        c->older -= is_older && c->older > 0;
         c->last_ms = wall_ms;
         note_change(p, c);
         if (c->open == 0 && c->was_mutual_last)
             set_mutual(p, c, true);
     }
     pthread_mutex_unlock(&p->lock);
+}
+
+void plaintext_enter(struct plaintext *p, const struct addr *caller, uint16_t port, int64_t wall_ms)
+{
+    enter(p, caller, port, wall_ms, false);
+}
+
+void plaintext_leave(struct plaintext *p, const struct addr *caller, uint16_t port, int64_t wall_ms)
+{
+    leave(p, caller, port, wall_ms, false);
+}
+
+void plaintext_enter_older(struct plaintext *p, const struct addr *caller, uint16_t port,
+                           int64_t wall_ms)
+{
+    enter(p, caller, port, wall_ms, true);
+}
+
+void plaintext_leave_older(struct plaintext *p, const struct addr *caller, uint16_t port,
+                           int64_t wall_ms)
+{
+    leave(p, caller, port, wall_ms, true);
 }
 
 void plaintext_note_direct(struct plaintext *p, const struct addr *caller, uint16_t port,

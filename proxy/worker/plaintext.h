@@ -17,6 +17,7 @@
 struct plaintext_caller {
     struct addr at;  /* the caller's address, with the port of this host that it calls */
     unsigned open;   /* connections */
+    unsigned older;  /* those of them that were open before the port was captured */
     int64_t last_ms; /* time of the last open or close */
     bool is_mutual;  /* the caller has switched to mutual TLS */
     /* its last connection used mutual TLS; is_mutual follows when the others close */
@@ -38,6 +39,11 @@ void plaintext_enter(struct plaintext *p, const struct addr *caller, uint16_t po
                      int64_t wall_ms);
 void plaintext_leave(struct plaintext *p, const struct addr *caller, uint16_t port,
                      int64_t wall_ms);
+/* The same for a connection from before the capture of its port, which bypasses the agent. */
+void plaintext_enter_older(struct plaintext *p, const struct addr *caller, uint16_t port,
+                           int64_t wall_ms);
+void plaintext_leave_older(struct plaintext *p, const struct addr *caller, uint16_t port,
+                           int64_t wall_ms);
 /* Record a connection to an alias of the port (aliases.h). */
 void plaintext_note_direct(struct plaintext *p, const struct addr *caller, uint16_t port,
                            int64_t wall_ms);

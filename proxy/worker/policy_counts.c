@@ -4,20 +4,34 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/base/metric_text.h"
+#include "proxy/telemetry/stream_info.h"
+
+struct trial_caller {
+    uint64_t calls;
+    int64_t last_ms;
+};
+
+static void empty(struct map *m)
+{
+    struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(m, &i));)
+        mem_free(e->value);
+    map_done(m);
+    map_init(m);
+}
 
 void policy_counts_init(struct policy_counts *t)
 {
     pthread_mutex_init(&t->lock, NULL);
     map_init(&t->by_labels);
+    map_init(&t->callers);
 }
 
 void policy_counts_done(struct policy_counts *t)
 {
-    struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&t->by_labels, &i));)
-        mem_free(e->value);
-    map_done(&t->by_labels);
+    empty(&t->by_labels);
+    empty(&t->callers);
     pthread_mutex_destroy(&t->lock);
 }
 
@@ -33,8 +47,36 @@ static void put_labels(const struct policy_set *set, struct str rule, struct buf
                actions[set->action], set->is_dry_run ? "true" : "false");
 }
 
+static void put_caller(const struct stream_info *s, struct str caller, struct buf *out)
+{
+    buf_clear(out);
+    buf_printf(out, "%.*s/%.*s %.*s", STR_ARG(s->listener->workload_ns),
+               STR_ARG(s->listener->workload), STR_ARG(caller));
+}
+
+/* `t` is locked. */
+static void add_caller(struct policy_counts *t, const struct stream_info *s, struct buf *key)
+{
+    char ip[ADDR_TEXT_MAX];
+    struct trial_caller *c;
+
+    put_caller(s,
+               s->client->is_mutual ? s->client->peer_uri
+                                    : str_from(addr_format_ip(&s->client->remote, ip)),
+               key);
+    if (t->callers.count >= POLICY_COUNTS_MAX && !map_get(&t->callers, buf_str(key)))
+        put_caller(s, STR("other"), key);
+    c = map_get(&t->callers, buf_str(key));
+    if (!c) {
+        c = MEM_NEW(struct trial_caller);
+        map_put(&t->callers, buf_str(key), c);
+    }
+    c->calls++;
+    c->last_ms = s->started_wall_ms;
+}
+
 void policy_counts_add(struct policy_counts *t, const struct policy_set *set,
-                       const struct authorization_rule *r)
+                       const struct authorization_rule *r, const struct stream_info *s)
 {
     struct buf labels;
     uint64_t *count;
@@ -52,8 +94,41 @@ void policy_counts_add(struct policy_counts *t, const struct policy_set *set,
         map_put(&t->by_labels, buf_str(&labels), count);
     }
     ++*count;
+    if (set->is_dry_run && (set->action == POLICY_ALLOW || set->action == POLICY_DENY))
+        add_caller(t, s, &labels);
     pthread_mutex_unlock(&t->lock);
     buf_done(&labels);
+}
+
+void policy_counts_forget_callers(struct policy_counts *t, int64_t wall_ms)
+{
+    pthread_mutex_lock(&t->lock);
+    empty(&t->callers);
+    t->since_ms = wall_ms;
+    pthread_mutex_unlock(&t->lock);
+}
+
+void policy_counts_write_callers(struct policy_counts *t, struct json_writer *w)
+{
+    const struct map_entry *e;
+
+    pthread_mutex_lock(&t->lock);
+    json_time_ms(w, "time", t->since_ms);
+    json_array(w, "callers");
+    for (size_t i = 0; (e = map_each(&t->callers, &i));) {
+        const struct trial_caller *c = e->value;
+        struct str caller = e->key, service;
+
+        (void)str_cut(&caller, ' ', &service); /* put_caller() has written the space */
+        json_object(w, NULL);
+        json_str(w, "service", service);
+        json_str(w, "caller", caller);
+        json_uint(w, "calls", c->calls);
+        json_time(w, "last", c->last_ms);
+        json_end(w);
+    }
+    json_end(w);
+    pthread_mutex_unlock(&t->lock);
 }
 
 void policy_counts_print(struct policy_counts *t, struct buf *out)

@@ -1,16 +1,20 @@
 /* Counts how often rules of AuthorizationPolicies refused, audited, or would have refused in a dry
- * run.
+ * run. It also keeps the callers that the policies of a dry run, those on trial, would have refused.
  *
- * Ownership: one table per proxy. A count outlives its policy.
+ * Ownership: one table per proxy. A count outlives its policy; the callers are forgotten when a
+ *            policy on trial changes.
  * Threads:   any. Requests that are allowed are not counted, and cost nothing.
- * Limits:    POLICY_COUNTS_MAX; further rules are counted as "other".
+ * Limits:    POLICY_COUNTS_MAX; further rules and callers are counted as "other".
  */
 #pragma once
 
 #include <pthread.h>
 
 #include "mesh/base/map.h"
+#include "mesh/format/json_writer.h"
 #include "mesh/snapshot/policy.h"
+
+struct stream_info;
 
 /* Limit (Telemetry): Label sets of the decisions of policies that a worker counts.
  * If exceeded: Further ones are counted as `other`. */
@@ -19,11 +23,16 @@
 struct policy_counts {
     pthread_mutex_t lock;
     struct map by_labels; /* -> uint64_t * */
+    struct map callers;   /* "NAMESPACE/SERVICE CALLER" -> struct trial_caller * */
+    int64_t since_ms;     /* of `callers`, on the wall clock */
 };
 
 void policy_counts_init(struct policy_counts *t);
 void policy_counts_done(struct policy_counts *t);
 /* The rule is NULL if no ALLOW rule matched. */
 void policy_counts_add(struct policy_counts *t, const struct policy_set *set,
-                       const struct authorization_rule *r);
+                       const struct authorization_rule *r, const struct stream_info *s);
+void policy_counts_forget_callers(struct policy_counts *t, int64_t wall_ms);
+/* Write the members "time" and "callers". */
+void policy_counts_write_callers(struct policy_counts *t, struct json_writer *w);
 void policy_counts_print(struct policy_counts *t, struct buf *out);

@@ -207,7 +207,7 @@ static void scan(struct direct *d, int64_t wall_ms)
             find(&d->open, &s->local, &s->remote))
             continue;
         found.list[found.count++] = *s;
-        plaintext_enter(d->plaintext, &s->remote, s->local.port, wall_ms);
+        plaintext_enter_older(d->plaintext, &s->remote, s->local.port, wall_ms);
     }
     sort(&found);
     mem_free(listeners.list);
@@ -247,7 +247,8 @@ void direct_free(struct direct *d, int64_t wall_ms)
     if (!d)
         return;
     for (size_t i = 0; i < d->open.count; i++)
-        plaintext_leave(d->plaintext, &d->open.list[i].remote, d->open.list[i].local.port, wall_ms);
+        plaintext_leave_older(d->plaintext, &d->open.list[i].remote, d->open.list[i].local.port,
+                              wall_ms);
     sockdiag_close(&d->table);
     problem_clear(&d->blind);
     mem_free(d->ports);
@@ -311,7 +312,7 @@ void direct_poll(struct direct *d, int64_t wall_ms)
         if (port && !(must_close(port) && reset(d, s, port->port)) && is_open(d, s))
             d->open.list[kept++] = *s;
         else
-            plaintext_leave(d->plaintext, &s->remote, s->local.port, wall_ms);
+            plaintext_leave_older(d->plaintext, &s->remote, s->local.port, wall_ms);
     }
     d->open.count = kept;
 }

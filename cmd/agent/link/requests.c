@@ -1,6 +1,7 @@
 #include "cmd/agent/link/requests.h"
 
 #include "cmd/agent/link/host_facts.h"
+#include "cmd/agent/link/host_items.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/message.h"
@@ -26,6 +27,8 @@ static void write_result(struct agent_state *a, const struct record_query *q, bo
     if (q->wants_avoided)
         avoided_print(proxy_cluster_table(a->proxy), a->snapshot, q, loop_now_ms(a->loop),
                       loop_wall_ms(a->loop), out);
+    else if (q->wants_trials || q->wants_outside)
+        host_items_write(a, q, out);
     else if (q->wants_paths)
         record_query_paths(q, recorders, with_paths ? count : 0, loop_wall_ms(a->loop), out);
     else if (q->is_summary)
@@ -33,6 +36,8 @@ static void write_result(struct agent_state *a, const struct record_query *q, bo
                          (struct summary_time){loop_now_ms(a->loop), loop_wall_ms(a->loop)}, out);
     else
         record_query_run(q, recorders, count, with_paths, out);
+    if (q->wants_kinds && !q->is_summary)
+        host_items_add_older(a, out);
 }
 
 void requests_page(struct agent_state *a, struct serve_request *r)

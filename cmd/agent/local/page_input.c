@@ -77,7 +77,7 @@ static const struct page_input *const inputs[] = {
 /* Those of the pages that only read, and those by which the server's routes limit a change. */
 #define OTHER_NAMES                                                                                \
     "to path method caller status failed waiting summary edges paths kinds avoided after limit "   \
-    "namespace instance announce confirm delete"
+    "trials outside namespace instance announce confirm delete"
 
 /* ---- names without a row ---- */
 

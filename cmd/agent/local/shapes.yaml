@@ -212,7 +212,7 @@ POST /requests:
   summary: Query recent requests
   body?:
     id? service? path? method? caller? status?: string
-    failed? waiting? summary? edges? paths? kinds? avoided?: boolean
+    failed? waiting? summary? edges? paths? kinds? avoided? trials? outside?: boolean
     after?: string. The `next` of an earlier response.
     limit?: integer
   200: RecentCalls

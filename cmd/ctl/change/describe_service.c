@@ -59,6 +59,73 @@ static void add_open(struct call *c, struct node *calls, const struct node *serv
     node_set(calls, STR("open"), open);
 }
 
+static bool has_trial(const struct node *page)
+{
+    const struct node *n = node_first(page, "documents");
+
+    while (n && !node_is_true(n, "dryRun"))
+        n = n->next;
+    return n != NULL;
+}
+
+/* Add one host's count of a caller to those of the others. */
+static void add_trial_caller(struct call *c, struct node *callers, const struct node *one,
+                             struct str domain)
+{
+    struct node *same = callers->first;
+
+    while (same && !str_eq(node_text(same, "caller"), node_text(one, "caller")))
+        same = same->next;
+    if (!same) {
+        same = node_copy(&c->arena, one);
+        node_set(
+            same, STR("name"),
+            node_string(&c->arena, service_name_identity(c, node_text(one, "caller"), domain)));
+        node_append(callers, same);
+        return;
+    }
+    for (struct node *n = same->first; n; n = n->next) {
+        if (str_eq(n->key, STR("calls")))
+            n->text = arena_printf(
+                &c->arena, "%llu",
+                (unsigned long long)(node_uint(same, "calls") + node_uint(one, "calls")));
+        if (str_eq(n->key, STR("last")) && str_cmp(n->text, node_text(one, "last")) < 0)
+            n->text = node_text(one, "last");
+    }
+}
+
+/* Add "trial": whom the policies on trial would have refused, at which hosts and since when. */
+static void add_trial(struct call *c, struct node *page)
+{
+    struct arena *a = &c->arena;
+    struct node *trial = node_new(a, NODE_MAP), *callers = node_new(a, NODE_LIST),
+                *unknown = node_new(a, NODE_LIST);
+    const struct node *first =
+        service_ask_hosts(c, "trials", node_text(page, "namespace"), node_text(page, "name"));
+    struct map heard = {0};
+    struct str since = STR_NONE;
+
+    for (const struct node *host = first; host; host = host->next) {
+        map_put(&heard, node_text(host, "host"), &heard);
+        if (str_cmp(node_text(host, "time"), since) > 0)
+            since = node_text(host, "time");
+        for (const struct node *n = node_first(host, "callers"); n; n = n->next) {
+            if (str_eq(node_text(n, "service"), service_label(a, page)))
+                add_trial_caller(c, callers, n, node_text(page, "trustDomain"));
+        }
+    }
+    for (const struct node *n = node_first(page, "instances"); n; n = n->next) {
+        if (!map_put(&heard, node_text(n, "host"), &heard))
+            node_append(unknown, node_string(a, node_text(n, "host")));
+    }
+    if (since.n)
+        node_set(trial, STR("since"), node_string(a, since));
+    node_set(trial, STR("callers"), callers);
+    node_set(trial, STR("unknown"), unknown);
+    node_set(page, STR("trial"), trial);
+    map_done(&heard);
+}
+
 struct node *describe_service_fetch(struct call *c, const struct node *service)
 {
     struct node *page = node_copy(&c->arena, service), *calls = node_new(&c->arena, NODE_MAP),
@@ -96,6 +163,8 @@ struct node *describe_service_fetch(struct call *c, const struct node *service)
         if (names->count > 0)
             node_set(d, STR("sourceNames"), names);
     }
+    if (has_trial(page))
+        add_trial(c, page);
     return page;
 }
 
@@ -351,6 +420,29 @@ static void print_documents(const struct node *page, struct section *s, bool wan
     }
 }
 
+static void print_trial(const struct node *trial)
+{
+    struct section s = {.label = "trial"};
+
+    for (const struct node *n = node_first(trial, "callers"); n; n = n->next) {
+        begin_line(&s);
+        print_part("would refuse ", node_text(n, "name"));
+        printf(": %.*s call%s, last at %.*s\n", STR_ARG(node_text(n, "calls")),
+               node_uint(n, "calls") == 1 ? "" : "s", STR_ARG(node_text(n, "last")));
+    }
+    if (node_text(trial, "since").n) {
+        begin_line(&s);
+        print_part(s.lines > 1 ? "counted since " : "would have refused no call since ",
+                   node_text(trial, "since"));
+        putchar('\n');
+    }
+    if (node_first(trial, "unknown")) {
+        begin_line(&s);
+        print_list("not known for ", node_first(trial, "unknown"));
+        putchar('\n');
+    }
+}
+
 void describe_service_print(const struct node *page, struct arena *a)
 {
     struct section rules = {.label = "rules"}, policies = {.label = "policies"};
@@ -373,5 +465,6 @@ void describe_service_print(const struct node *page, struct arena *a)
         puts("no ALLOW policy limits its callers");
     }
     end_section(&policies, "none");
+    print_trial(node_get(page, STR("trial")));
     screen_page_end(&screen, LABEL_COLUMNS);
 }

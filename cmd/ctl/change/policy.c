@@ -5,6 +5,7 @@
 #include "cmd/cli/output.h"
 #include "cmd/ctl/get.h"
 #include "cmd/operation/allow_plan.h"
+#include "cmd/operation/service_lookup.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -38,18 +39,32 @@ static void print_period(const struct node *service)
         printf("# That is less than a day: a nightly job may be missing.\n");
 }
 
-static void print_comments(const struct node *service)
+/* Return " (host:NAME)" for the identity of a host, which has only its ID. */
+static struct str name_host(struct call *c, struct str id)
+{
+    struct str path = principal_of(id), domain, name;
+
+    (void)str_cut(&path, '/', &domain); /* every identity has a path */
+    name = service_name_identity(c, id, domain);
+    return str_starts(name, STR("host:")) ? arena_printf(&c->arena, " (%.*s)", STR_ARG(name))
+                                          : STR("");
+}
+
+static void print_comments(struct call *c, const struct node *service)
 {
     const struct node *unknown = node_first(service, "unknown");
 
     printf("# Callers of %.*s/%.*s by mutual TLS ", STR_ARG(node_text(service, "namespace")),
            STR_ARG(node_text(service, "name")));
     print_period(service);
-    for (const struct node *n = node_first(service, "seen"); n; n = n->next)
-        printf("#   first %.*s, last %.*s: %.*s\n",
+    for (const struct node *n = node_first(service, "seen"); n; n = n->next) {
+        const struct str host = name_host(c, node_text(n, "caller"));
+
+        printf("#   first %.*s, last %.*s: %.*s%.*s\n",
                STR_ARG(str_sub(node_text(n, "first"), 0, DATE_BYTES)),
                STR_ARG(str_sub(node_text(n, "last"), 0, DATE_BYTES)),
-               STR_ARG(principal_of(node_text(n, "caller"))));
+               STR_ARG(principal_of(node_text(n, "caller"))), STR_ARG(host));
+    }
     for (const struct node *n = unknown; n; n = n->next)
         printf("%s%.*s", n == unknown ? "# Not known for " : ", ", STR_ARG(n->text));
     if (unknown)
@@ -154,7 +169,7 @@ static int add_policies(struct call *c, const struct node *service, struct node 
     buf_init(&text, LIMIT_APPLY_BYTES);
     if (all->count > 0 && !output_is_json(c->args))
         puts("---");
-    print_comments(service);
+    print_comments(c, service);
     do {
         const struct str name = policy_name(c, service, app);
         struct json_writer w = json_writer(&text);
@@ -197,7 +212,9 @@ static void warn_of_refusals(const struct args *a, const struct node *all)
                   buf_str(&body), &unknown) == 0 &&
         c.status == 200) {
         for (const struct node *n = node_first(c.root, "calls.affected"); n; n = n->next)
-            fprintf(stderr, "weft: warning: applying this refuses a recent call: %.*s -> %.*s\n",
+            fprintf(stderr, "weft: warning: applying this %s: %.*s -> %.*s\n",
+                    str_eq(node_text(n, "effect"), STR("reset")) ? "resets open connections"
+                                                                 : "refuses a recent call",
                     STR_ARG(node_text(n, "caller")), STR_ARG(node_text(n, "service")));
     }
     (void)call_done(&c, EXIT_DONE);
@@ -304,7 +321,7 @@ static int suggest_run(const struct args *a)
 static const struct flag flags[] = {
     {"namespace", 'n', FLAG_TEXT, "NAME", "Namespace of the services (default: \"default\")."},
     {"trial", 0, FLAG_SWITCH, NULL,
-     "Write policies NAME-trial with istio.io/dry-run: calls are only logged, not refused."},
+     "Write policies NAME-trial that refuse nothing; weft describe service lists whom they would."},
     {"output", 'o', FLAG_TEXT, "yaml|json", "Output format (default yaml)."},
     CALL_SOCKET_FLAG,
 };

@@ -107,7 +107,7 @@ AffectedCalls:
   incomplete: boolean
   silent: string[]
   affected:
-    - effect: (refused|rerouted)
+    - effect: (refused|rerouted|reset)
       host? caller? service? method? path? before? after? document?: string
       seen?: time
 
@@ -597,14 +597,17 @@ OutcomeDetails:
 
 RefusedCallers:
   (about): The plaintext callers that a PeerAuthentication refuses.
-  callers:
-    - address namespace service: string
-      host?: string. The caller's host, if it is a member.
-      at: string. The host of the service.
-      port open: integer
-      last: time
+  callers: PlaintextCaller[]
+  joined?: PlaintextCaller[]. They have joined since their last call, and are not refused.
   unknown: string[]. The hosts that have not reported their callers.
   connections ports containers: integer
+
+PlaintextCaller:
+  address namespace service: string
+  host?: string. The caller's host, if it is a member.
+  at: string. The host of the service.
+  port open: integer
+  last: time
 
 Backend:
   (about): What a restricted site would have to close at the backend that the parameter names.

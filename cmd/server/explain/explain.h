@@ -36,6 +36,7 @@ struct recorded_call {
     bool is_bound;          /* through a listener of services.d; `to` has the service's port */
     bool was_mtls_disabled; /* inbound: at the time of the call */
     bool is_direct;         /* inbound: it has reached the application past the agent */
+    bool is_older;          /* it is direct, because it was open before its port was captured */
     struct addr from, to;
     struct str authority, method, path; /* a connection has no method */
 };

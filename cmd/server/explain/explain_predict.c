@@ -128,7 +128,10 @@ static int predict_direct(struct explanation *e, const struct recorded_call *cal
     if (!l)
         l = snapshot_bound(e->view->rules, &call->to);
     if (l && guarded_by_listener(&e->view->catalog, &e->view->self, l))
-        explain_refuse(e, STEP_POLICY, STR("refused by the guard, because it bypasses the agent"),
+        explain_refuse(e, STEP_POLICY,
+                       call->is_older ? STR("its connections from before the agent's start are "
+                                            "reset; restart the caller first")
+                                      : STR("refused by the guard, because it bypasses the agent"),
                        STR_NONE, 0);
     return 0;
 }

@@ -10,6 +10,7 @@
 #include "cmd/server/session/plain_callers.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/clock.h"
+#include "mesh/base/text.h"
 #include "mesh/derive/derive.h"
 #include "mesh/view/view_cache.h"
 #include "store/records/registry.h"
@@ -219,10 +220,20 @@ static int compare_rows(const void *x, const void *y)
 }
 
 /* Sort the calls so that those which need the same views follow each other. */
-static void list_calls(struct impact *m, const struct node *items, struct arena *a)
+static void list_calls(struct impact *m, const struct server_state *s, const struct node *items,
+                       struct arena *a)
 {
+    const struct registry_host *h;
+
     if (!items || items->count == 0)
         return;
+    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
+        if (h->state == REGISTRY_ACTIVE && h->address.n) {
+            struct str id = arena_str(a, h->id);
+
+            map_put(&m->ids_by_address, h->address, arena_copy(a, &id, sizeof(id)));
+        }
+    }
     m->rows = ARENA_ARRAY(a, items->count, const struct node *);
     for (const struct node *n = items->first; n; n = n->next)
         m->rows[m->row_count++] = n;
@@ -253,6 +264,26 @@ static struct str service_at(const struct impact *m, const struct addr *at)
     return STR_NONE;
 }
 
+/* The plaintext call of a host that has joined since will come through that host's agent. */
+static void follow_join(const struct impact *m, const struct server_state *s,
+                        const struct node *row, struct recorded_call *call)
+{
+    const struct str *id = map_get(&m->ids_by_address, node_text(row, "from"));
+    const struct registry_host *h = id ? registry_host(s->registry, *id) : NULL;
+    int64_t time_ms;
+
+    if (!h || call->is_direct || !time_parse(node_text(row, "time"), &time_ms) ||
+        !plain_callers_has_joined(s, h, time_ms) ||
+        !read_access_allows_host(m->reader, s->registry, h->id))
+        return;
+    *call = (struct recorded_call){.host = h,
+                                   .side = LISTENER_OUTBOUND,
+                                   .to = call->to,
+                                   .authority = call->authority,
+                                   .method = call->method,
+                                   .path = call->path};
+}
+
 static bool read_call(const struct impact *m, const struct server_state *s, const struct node *row,
                       struct recorded_call *out)
 {
@@ -274,12 +305,16 @@ static bool read_call(const struct impact *m, const struct server_state *s, cons
         return false;
     out->was_mtls_disabled = node_is_true(row, "mtlsDisabled");
     out->is_direct = node_is_true(row, "direct");
+    out->is_older = node_is_true(row, "older");
     if (node_is_true(row, "mutual")) {
         out->identity = out->caller;
         return out->identity.n > 0;
     }
-    if (out->side != LISTENER_OUTBOUND)
+    if (out->side != LISTENER_OUTBOUND) {
+        if (out->side == LISTENER_INBOUND)
+            follow_join(m, s, row, out);
         return true;
+    }
     out->is_bound = str_cut(&port, ':', &out->service) && str_uint(port, 1, UINT16_MAX, &number);
     if (out->is_bound)
         out->to.port = (uint16_t)number;
@@ -312,7 +347,11 @@ static void add_affected(struct impact *m, const struct recorded_call *call, con
     bool has_same_route = str_eq(p[BEFORE].result, p[AFTER].result);
     struct node *n = node_new(a, NODE_MAP);
 
-    set_text(n, "effect", p[AFTER].is_refused ? STR("refused") : STR("rerouted"), a);
+    set_text(n, "effect",
+             call->is_older        ? STR("reset")
+             : p[AFTER].is_refused ? STR("refused")
+                                   : STR("rerouted"),
+             a);
     set_text(n, "host", call->host->name, a);
     set_text(n, "caller", caller_of_call(call, row, a), a);
     set_text(n, "service",
@@ -452,7 +491,7 @@ static void begin(struct impact *m, struct server_state *s, const struct change 
     }
     list_hosts(m, s, x->arena);
     m->next_envoy = m->envoys ? m->envoys->first : NULL;
-    list_calls(m, items, x->arena);
+    list_calls(m, s, items, x->arena);
     m->sides = ARENA_ARRAY(x->arena, SIDES, struct forecast_side);
 }
 
@@ -508,6 +547,7 @@ void impact_done(struct impact *m)
         derivation_free(side->derivation);
     }
     map_done(&m->all_services);
+    map_done(&m->ids_by_address);
     openings_done(&m->openings);
 }
 

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/server/publish/presence.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -302,11 +303,21 @@ bool plain_callers_is_mutual(const struct plain_callers *p, const struct elsewhe
     return is_mutual;
 }
 
+bool plain_callers_has_joined(const struct server_state *s, const struct registry_host *h,
+                              int64_t call_ms)
+{
+    const struct session *x = session_of(s, h->id);
+
+    return h->state == REGISTRY_ACTIVE && call_ms < h->created_ms &&
+           presence_has_agent(s->presences, h->id) && !(x && session_is_uncaptured(x));
+}
+
 /* ---- callers that a change refuses ---- */
 
 struct refusal_report {
     struct map reported; /* host id -> struct plain_host *, of all servers */
     bool is_partial;
+    bool wants_joined; /* which of the two lists is being written */
     const struct server_state *server;
     struct object *const *before, *const *after;
     size_t before_count, after_count;
@@ -386,9 +397,12 @@ static void write_caller(struct refusal_report *r, struct str host_id,
     char text[ADDR_TEXT_MAX];
     const struct registry_host *from = map_get(&r->hosts, str_from(addr_format_ip(&c->at, text)));
     const struct labels labels = labels_of(r, w);
+    /* A member's call to a container's published port stays plaintext. */
+    const bool has_joined = from && c->open == 0 && !container_port_of(&labels) &&
+                            plain_callers_has_joined(r->server, from, c->last_ms);
 
     /* Mesh hosts use plaintext only because of DISABLE, and will follow the new mode. */
-    if (from && mode_of(r, false, w, c->at.port) == MTLS_DISABLE)
+    if (has_joined != r->wants_joined || (from && mode_of(r, false, w, c->at.port) == MTLS_DISABLE))
         return;
     json_object(&r->w, NULL);
     json_cstr(&r->w, "address", text);
@@ -421,6 +435,17 @@ static void write_callers(struct refusal_report *r, const struct plain_host *h)
         if (w && !c->is_mutual && is_recent(c, now_ms) && becomes_strict(r, w, c->at.port))
             write_caller(r, id, w, c);
     }
+}
+
+static void write_list(struct refusal_report *r, const char *name, bool wants_joined)
+{
+    const struct map_entry *e;
+
+    r->wants_joined = wants_joined;
+    json_array(&r->w, name);
+    for (size_t i = 0; (e = map_each(&r->reported, &i));)
+        write_callers(r, e->value);
+    json_end(&r->w);
 }
 
 static bool has_reported(const struct refusal_report *r, struct str host_id)
@@ -466,7 +491,6 @@ void plain_callers_refused(const struct plain_callers *p, const struct elsewhere
                                .after = after,
                                .after_count = after_count,
                                .w = json_writer(json)};
-    const struct map_entry *e;
     size_t ports;
 
     arena_init(&r.arena);
@@ -476,10 +500,8 @@ void plain_callers_refused(const struct plain_callers *p, const struct elsewhere
     merge_hosts(p, elsewhere, &r.reported);
     index_registry(&r);
     json_object(&r.w, NULL);
-    json_array(&r.w, "callers");
-    for (size_t i = 0; (e = map_each(&r.reported, &i));)
-        write_callers(&r, e->value);
-    json_end(&r.w);
+    write_list(&r, "callers", false);
+    write_list(&r, "joined", true);
     json_array(&r.w, "unknown");
     ports = write_unknown(&r);
     json_end(&r.w);

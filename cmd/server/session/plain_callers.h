@@ -18,6 +18,7 @@
 struct addr;
 struct object;
 struct plain_callers;
+struct registry_host;
 struct server_state;
 
 struct plain_callers *plain_callers_new(struct server_state *s);
@@ -31,10 +32,15 @@ void plain_callers_export(const struct plain_callers *p, struct json_writer *w, 
 bool plain_callers_is_mutual(const struct plain_callers *p, const struct elsewhere *elsewhere,
                              struct str host_id, const struct addr *at);
 
+/* Has this host joined since it made a plaintext call, so that its next one has mutual TLS? */
+bool plain_callers_has_joined(const struct server_state *s, const struct registry_host *h,
+                              int64_t call_ms);
+
 /* Write a JSON object about the change from the documents `before` to those `after`:
  *
  *   callers      those that it refuses; "at" is the called host, and "host" the caller if it is one
  *                of the mesh
+ *   joined       the same for those that have joined since their last call, and are not refused
  *   unknown      hosts whose agents have not reported since the server started, or may report to a
  *                server that is silent
  *   connections  the number of open connections of these callers

@@ -53,6 +53,7 @@ int64_t session_since_ms(const struct session *x);      /* on the wall clock */
 const char *session_host_id(const struct session *x);
 const char *session_host_name(const struct session *x);
 const char *session_version(const struct session *x);   /* as the agent has reported it */
+bool session_is_uncaptured(const struct session *x);    /* the agent says that capture is off */
 bool session_has_hybrid_group(const struct session *x); /* X25519MLKEM768 */
 /* With its version. */
 struct str session_tls_library(const struct session *x);

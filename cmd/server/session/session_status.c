@@ -139,3 +139,8 @@ enum backend_state sessions_backend_state(const struct server_state *s, struct s
     }
     return state;
 }
+
+bool session_is_uncaptured(const struct session *x)
+{
+    return str_eq(str_from(x->capture), STR("off"));
+}

@@ -78,6 +78,8 @@ static int read_member(const struct node *n, struct record_query *out, struct er
 {
     bool is_scalar = n->kind == NODE_STRING || n->kind == NODE_NUMBER;
     bool *flag = str_eq(n->key, STR("failed"))    ? &out->only_failed
+                 : str_eq(n->key, STR("trials"))  ? &out->wants_trials
+                 : str_eq(n->key, STR("outside")) ? &out->wants_outside
                  : str_eq(n->key, STR("waiting")) ? &out->only_waiting
                  : str_eq(n->key, STR("summary")) ? &out->is_summary
                  : str_eq(n->key, STR("edges"))   ? &out->wants_edges
@@ -107,7 +109,7 @@ static int read_member(const struct node *n, struct record_query *out, struct er
     }
     return err_set(err, ERR_INVALID,
                    "\"%.*s\" is not known here: id, service, path, method, caller, status, failed, "
-                   "waiting, after, limit, summary, edges, paths, kinds, avoided",
+                   "waiting, after, limit, summary, edges, paths, kinds, avoided, trials, outside",
                    STR_ARG(n->key));
 }
 
@@ -136,8 +138,11 @@ int record_query_read(const struct node *n, struct record_query *out, struct err
         return err_set(err, ERR_INVALID, "edges needs summary");
     if (out->wants_paths && (!out->is_summary || !is_only_about_a_service(out)))
         return err_set(err, ERR_INVALID, "paths needs summary and service, and no other condition");
-    if (out->wants_avoided && (out->is_summary || out->wants_kinds))
-        return err_set(err, ERR_INVALID, "avoided excludes summary and kinds");
+    if (out->wants_avoided + out->wants_trials + out->wants_outside +
+            (out->is_summary || out->wants_kinds) >
+        1)
+        return err_set(err, ERR_INVALID,
+                       "avoided, trials and outside exclude each other, summary and kinds");
     return 0;
 }
 

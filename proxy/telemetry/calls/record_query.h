@@ -15,6 +15,7 @@
  *   paths           true, with summary and service alone: totals for each path (path_counts.h)
  *   kinds           true: the kinds of calls of the last hour (call_kinds.h) instead of requests
  *   avoided         true: the endpoints that are avoided (proxy/upstream/health/avoided.h) instead
+ *   trials, outside true: one item about the host (cmd/agent/link/host_items.h) instead
  *
  * The response is {"items":[...], "next":"...", "missed":N}, where "missed" counts the records that
  * were overwritten since "after". A summary has {"services":[{"service", "reporter", "requests",
@@ -39,7 +40,7 @@ struct record_query {
     struct str id, service, path, method, caller;
     uint32_t status_from, status_to; /* 0: any */
     bool only_failed, only_waiting, is_summary, wants_edges, wants_kinds, wants_avoided, has_after;
-    bool wants_paths;
+    bool wants_paths, wants_trials, wants_outside;
     uint64_t after[LIMIT_WORKERS];
     size_t limit;
 };

@@ -130,6 +130,8 @@ const struct request_member api_requests_body[] = {
     {.name = "edges", .type = REQUEST_BOOL},
     {.name = "paths", .type = REQUEST_BOOL},
     {.name = "avoided", .type = REQUEST_BOOL},
+    {.name = "trials", .type = REQUEST_BOOL},
+    {.name = "outside", .type = REQUEST_BOOL},
     {.name = "kinds", .type = REQUEST_BOOL},
     {.name = "hosts", .type = REQUEST_ARRAY},
     {.name = "after", .type = REQUEST_OBJECT},

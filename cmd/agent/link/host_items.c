@@ -1,0 +1,146 @@
+#include "cmd/agent/link/host_items.h"
+
+#include "cmd/agent/state/state.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/format/json.h"
+#include "mesh/os/log.h"
+#include "mesh/os/sockdiag.h"
+#include "proxy/proxy.h"
+#include "proxy/telemetry/calls/record_query.h"
+#include "proxy/worker/aliases.h"
+#include "proxy/worker/plaintext.h"
+#include "proxy/worker/policy_counts.h"
+
+#define OWN_PORT_FIRST 15000 /* the usual ports of both daemons */
+#define OWN_PORT_LAST  15099
+
+/* ---- ports outside the mesh ---- */
+
+struct port_search {
+    struct agent_state *agent;
+    struct json_writer *writer;
+    struct map written; /* a set of ports, which may have many sockets */
+};
+
+/* SSH, DNS and LLMNR belong to the system, and are never proposed as services. */
+static bool is_of_system(uint16_t port)
+{
+    return port == 22 || port == 53 || port == 5355;
+}
+
+static bool is_in_mesh(struct agent_state *a, const struct addr *at)
+{
+    struct addr called = addr_is_any(at) ? a->self.address : *at;
+    struct alias alias;
+
+    called.port = at->port;
+    return (at->port >= OWN_PORT_FIRST && at->port <= OWN_PORT_LAST) ||
+           agent_has_port(&a->settings, at->port) || snapshot_inbound(a->snapshot, at->port) ||
+           snapshot_bound(a->snapshot, at) ||
+           aliases_find(proxy_aliases(a->proxy), &called, &alias);
+}
+
+static void write_if_outside(const struct sockdiag_socket *s, void *arg)
+{
+    struct port_search *x = arg;
+    const void *port = &s->local.port;
+    char at[ADDR_TEXT_MAX];
+
+    if (addr_is_loopback(&s->local) || is_of_system(s->local.port) ||
+        is_in_mesh(x->agent, &s->local) || x->written.count == RECORD_QUERY_LIMIT ||
+        map_put(&x->written, (struct str){port, sizeof(s->local.port)}, x))
+        return;
+    json_cstr(x->writer, NULL, addr_format(&s->local, at));
+}
+
+static void write_outside(struct agent_state *a, struct json_writer *w)
+{
+    struct port_search x = {.agent = a, .writer = w};
+    struct sockdiag table = {0};
+    struct err err;
+
+    json_array(w, "services");
+    for (size_t i = 0; i < a->self.service_count; i++)
+        json_str(w, NULL, a->self.services[i].key);
+    json_end(w);
+    json_array(w, "listening");
+    if (sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), write_if_outside, &x, &err))
+        log_debug("the listening sockets are not known: %s", err.text);
+    json_end(w);
+    sockdiag_close(&table);
+    map_done(&x.written);
+}
+
+static bool has_service(const struct self *self, const struct record_query *q)
+{
+    size_t i = 0;
+
+    while (i < self->service_count && !record_query_wants_service(q, self->services[i].fqdn))
+        i++;
+    return i < self->service_count;
+}
+
+void host_items_write(struct agent_state *a, const struct record_query *q, struct buf *json)
+{
+    struct json_writer w = json_writer(json);
+
+    json_object(&w, NULL);
+    json_array(&w, "items");
+    if (a->snapshot && has_service(&a->self, q)) {
+        json_object(&w, NULL);
+        if (q->wants_trials)
+            policy_counts_write_callers(proxy_policy_counts(a->proxy), &w);
+        else
+            write_outside(a, &w);
+        json_end(&w);
+    }
+    json_end(&w);
+    json_end(&w);
+}
+
+/* ---- connections from before the capture ---- */
+
+static void set_text(struct node *map, const char *name, const char *text, struct arena *a)
+{
+    node_set(map, str_from(name), node_string(a, arena_str(a, str_from(text))));
+}
+
+static struct node *make_older(const struct agent_state *agent, const struct addr *caller,
+                               struct arena *a)
+{
+    struct node *item = node_new(a, NODE_MAP);
+    struct addr to = agent->self.address;
+    char at[ADDR_TEXT_MAX];
+
+    to.port = caller->port;
+    set_text(item, "side", "inbound", a);
+    set_text(item, "from", addr_format_ip(caller, at), a);
+    set_text(item, "to", addr_format(&to, at), a);
+    node_set(item, STR("direct"), node_bool(a, true));
+    node_set(item, STR("older"), node_bool(a, true));
+    return item;
+}
+
+void host_items_add_older(struct agent_state *a, struct buf *json)
+{
+    size_t count;
+    uint64_t last;
+    struct plaintext_caller *list = plaintext_read(proxy_plaintext(a->proxy), 0, &count, &last);
+    struct node *root = NULL;
+    struct err ignored; /* the text is cut off only if the buffer has failed */
+    struct arena arena;
+
+    arena_init(&arena);
+    for (size_t i = 0; list && i < count; i++) {
+        if (list[i].older > 0 &&
+            (root || json_read(arena_str(&arena, buf_str(json)), &arena, &root, &ignored) == 0))
+            node_append(node_get(root, STR("items")), make_older(a, &list[i].at, &arena));
+    }
+    if (root) {
+        buf_clear(json);
+        json_write(root, 0, json);
+    }
+    arena_done(&arena);
+    mem_free(list);
+}

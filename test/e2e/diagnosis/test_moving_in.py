@@ -1,0 +1,180 @@
+"""While a fleet moves in, previews and records tell what then happens to its callers and visitors."""
+
+import json
+import subprocess
+
+import pytest
+from fixtures.documents import STRICT
+from mesh import APP, PYTHON, Mesh, wait_until
+from sites import must, self_signed
+
+# Holds a connection, and says for each line of its input whether that still works.
+POOL = r"""
+import socket, sys
+s = socket.create_connection((sys.argv[1], 5432), 5)
+for _ in sys.stdin:
+    try:
+        s.sendall(b"x")
+        print(s.recv(1) == b"x", flush=True)
+    except OSError:
+        print(False, flush=True)
+"""
+
+
+@pytest.fixture(scope="module")
+def m():
+    with Mesh() as mesh:
+        mesh.server()
+        yield mesh
+
+
+def web(host, name, **keys):
+    return host.app(name, 8080, APP, NAME=host.name).service(name, 8080, protocol="http", **keys)
+
+
+def document(kind, name, spec, **metadata):
+    version = {"AuthorizationPolicy": "security.istio.io/v1", "Service": "v1"}.get(kind, "networking.istio.io/v1")
+    return (
+        "---\n"
+        + json.dumps({"apiVersion": version, "kind": kind, "metadata": {"name": name, **metadata}, "spec": spec})
+        + "\n"
+    )
+
+
+def only(service, *accounts, **metadata):
+    rules = [{"from": [{"source": {"principals": [f"cluster.local/ns/default/sa/{name}" for name in accounts]}}]}]
+    return document(
+        "AuthorizationPolicy", service, {"selector": {"matchLabels": {"app": service}}, "rules": rules}, **metadata
+    )
+
+
+def test_the_first_policy_stops_for_connections_from_before_the_join(m):
+    db = m.host("db").app("db", 5432, APP, MODE="echo").service("db", 5432, protocol="tcp")
+    orders = web(m.host("orders"), "orders")
+    pool = orders.start("pool", PYTHON, "-c", POOL, db.ip4, stdin=subprocess.PIPE, stdout=subprocess.PIPE).popen
+
+    def works():
+        pool.stdin.write(b"\n")
+        pool.stdin.flush()
+        return pool.stdout.readline() == b"True\n"
+
+    def allow(*flags):
+        return m.control.weft("allow", "orders", "db", "--keep", *flags)
+
+    assert works()
+    db.join().settle()
+    orders.join().settle()
+    wait_until(
+        "the dry run names the pool", lambda: f"reset: {orders.ip4} at db" in allow("--dry-run").stdout, every=0.5
+    )
+    stopped = allow()
+    assert stopped.returncode != 0 and "restart the programs" in stopped.stderr and works()
+    pool.stdin.close()
+    wait_until("the pool is gone", lambda: "reset" not in allow("--dry-run").stdout, every=0.5)
+    must(allow())
+
+
+def test_the_check_forgets_a_caller_that_has_joined_and_lists_ports_outside(m):
+    api = web(m.host("api"), "api").app("stats", 9100, APP).join().settle()
+    monthly, url = m.host("monthly"), f"http://{api.ip4}:8080/"
+
+    def check(*flags):
+        return m.control.weft("secure", "api", "--check", *flags)
+
+    def affected(text):
+        return json.loads(m.control.weft("apply", "-f", "-", "--dry-run", "-o", "json", text=text).stdout)["calls"][
+            "affected"
+        ]
+
+    assert monthly.http(url).status == 200
+    wait_until("the caller is listed", lambda: monthly.ip4 in check().stdout, every=0.5)
+    assert [call["effect"] for call in affected(STRICT) if "api" in call["caller"]] == ["refused"]
+    monthly.join().settle()
+    m.wait_synced()
+    assert check().returncode == 0 and monthly.ip4 not in check().stdout
+    assert not [call for call in affected(STRICT) if call["effect"] == "refused"]
+    assert [call["caller"] for call in affected(only("api", "orders"))] == ["monthly"]
+    [outside] = json.loads(check("-o", "json").stdout)["outside"]
+    assert outside["host"] == "api" and [at.rpartition(":")[2] for at in outside["listening"]] == ["9100"]
+    assert ":9100" in check().stdout
+    must(m.control.weft("secure", "api", "--wait"))
+    assert monthly.http(url).status == 200
+
+
+def test_a_site_follows_the_split_of_its_service(m):
+    c, site = m.control, "shop.example.test"
+    edge = m.host("edge").service("edge", None, kind="gateway").join(services="edge")
+    for version in ("v1", "v2"):
+        web(m.host(version), "shop", version=version).join(services="shop")
+    self_signed(c, "site", site)
+    must(c.weft("credential", "create", "own", "--cert", "site.pem", "--key", "site.key"))
+    must(c.weft("publish", site, "--to", "shop", "--credential", "own"))
+
+    def visited(*route):
+        m.apply(document("VirtualService", "shop", {"hosts": ["shop"], "http": [{"route": route}]}))
+        heads = c.curl(
+            "--cacert", c.dir / "site.pem", "--resolve", f"{site}:443:{edge.ip4}", "-I", f"https://{site}/?[1-40]"
+        ).stdout
+        return {version: heads.lower().count(f"x-app: {version}") for version in ("v1", "v2")}
+
+    def to(weight, host="shop", **subset):
+        return {"destination": {"host": host, **subset}, "weight": weight}
+
+    ports = [{"name": "http", "port": 8080}]
+    m.apply(
+        document(
+            "DestinationRule",
+            "shop",
+            {"host": "shop", "subsets": [{"name": v, "labels": {"version": v}} for v in ("v1", "v2")]},
+        )
+        + document("Service", "shop-v1", {"selector": {"app": "shop", "version": "v1"}, "ports": ports})
+    )
+    assert visited(to(100, subset="v1"), to(0, subset="v2")) == {"v1": 40, "v2": 0}
+    assert "WEFT2114" not in c.weft("analyze").stdout
+    assert visited(to(0, subset="v1"), to(100, subset="v2")) == {"v1": 0, "v2": 40}
+    assert visited(to(100, "shop-v1"), to(0, subset="v2")) == {"v1": 40, "v2": 0}
+
+
+def test_a_new_route_names_the_callers_that_bypass_it(m):
+    mail = web(m.host("mail"), "mail").join().settle()
+    sender = m.host("sender").join().settle()
+    route = document(
+        "VirtualService", "mail", {"hosts": ["mail"], "http": [{"route": [{"destination": {"host": "mail"}}]}]}
+    )
+
+    def warnings():
+        assert sender.http(f"http://{mail.ip4}:8080/").status == 200
+        return m.control.weft("apply", "-f", "-", "--dry-run", text=route).stderr
+
+    m.wait_synced()
+    wait_until("the caller is named", lambda: "sender calls mail by address" in warnings(), every=0.5)
+    assert "weft/calls-by-address: routed" in m.control.weft("apply", "-f", "-", text=route).stderr
+
+
+def test_a_trial_lists_whom_it_would_refuse_and_hosts_have_names(m):
+    c = m.control
+    web(m.host("stock"), "stock").join()
+    listed, job = web(m.host("cart"), "cart").join(), m.host("job").join()
+    trial = {"annotations": {"istio.io/dry-run": "true"}}
+
+    def would_refuse():
+        page = json.loads(must(c.weft("describe", "service", "stock", "-o", "json")))["trial"]
+        assert page["unknown"] == []
+        return {one["name"]: one["calls"] for one in page["callers"]}
+
+    for host in (listed, job):
+        m.wait_service(host, "http://stock:8080/")
+    m.apply(only("stock", "cart", **trial))
+    assert would_refuse() == {} and "would have refused no call" in c.weft("describe", "service", "stock").stdout
+    assert [host.http("http://stock:8080/").status for host in (listed, job, job)] == [200] * 3
+    assert (
+        would_refuse() == {"host:job": 2}
+        and "would refuse host:job: 2 calls" in c.weft("describe", "service", "stock").stdout
+    )
+    wait_until("the host is named", lambda: "(host:job)" in c.weft("policy", "suggest", "stock").stdout, every=0.5)
+    account = "host-" + json.loads(c.weft("get", "host", "job", "-o", "json").stdout)["id"].lower()
+    m.apply(only("stock", "cart", account, **trial))
+    assert job.http("http://stock:8080/").status == 200 and would_refuse() == {}
+    assert account not in c.weft("analyze").stdout
+    must(c.weft("host", "eject", "job"))
+    assert f"{account} is not in the mesh" in c.weft("analyze").stdout
