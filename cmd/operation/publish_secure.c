@@ -180,24 +180,84 @@ static int refuse_outside(struct securing *s, struct str host, struct str shown)
                       STR_ARG(shown));
 }
 
-/* The site has a ServiceEntry for an address. No other machine reaches one of the gateway's own. */
+static int examine(struct securing *s, const struct node *destination);
+
+/* Collect the hosts of the gateways that the site's Gateway selects. */
+static void find_gateway_hosts(const struct securing *s, const struct node *sites, struct map *out)
+{
+    const struct node *own = next_of_kind(s->plan->documents->first, "Gateway");
+
+    for (const struct node *g = node_first(sites, "gateways"); g; g = g->next) {
+        const struct node *l = node_first(own, "spec.selector"), *same;
+
+        while (l && (same = node_get(node_path(g, "labels"), l->key)) &&
+               str_eq(same->text, l->text))
+            l = l->next;
+        if (!l)
+            map_put(out, node_text(g, "host"), out);
+    }
+}
+
+/* Return the port of the service that leads to this port of one of the hosts, or NULL. */
+static const struct node *find_port(const struct node *service, const struct map *hosts,
+                                    struct str target)
+{
+    for (const struct node *w = node_first(service, "endpoints.workloads"); w; w = w->next) {
+        for (const struct node *p = node_first(w, "ports"); p; p = p->next) {
+            if (tree_has(p, "targetPort", target) && !node_is_true(w, "gateway") &&
+                map_get(hosts, node_text(w, "host")))
+                return p;
+        }
+    }
+    return NULL;
+}
+
+/* The gateway's agent closes a port of localhost, unless a service has it. That is secured. */
+static int examine_localhost(struct securing *s, struct str port)
+{
+    struct call *c = s->call;
+    struct map hosts = {0};
+    int code = publish_fetch(c, "/v1/sites", publish_parameter(c, "named", s->plan->label));
+
+    if (code >= 0)
+        return code;
+    find_gateway_hosts(s, c->root, &hosts);
+    code = publish_fetch(c, "/v1/endpoints", "");
+    for (const struct node *n = code < 0 ? node_first(c->root, "items") : NULL; n && code < 0;
+         n = n->next) {
+        const struct node *found = find_port(n, &hosts, port);
+        struct str fqdn = node_text(n, "service"), ns;
+        struct node *to;
+
+        if (!found || !str_cut(&fqdn, '/', &ns))
+            continue;
+        to = node_new(&c->arena, NODE_MAP);
+        tree_set(&c->arena, to, "host", fqdn);
+        tree_set(&c->arena, to, "port.number", node_text(found, "number"));
+        code = examine(s, to);
+    }
+    map_done(&hosts);
+    return code;
+}
+
+/* The site has a ServiceEntry for an address. */
 static int examine_address(struct securing *s, struct str host)
 {
     const struct node *entry = next_of_kind(s->plan->documents->first, "ServiceEntry");
-    struct str address;
+    struct str address, port;
     struct addr ip;
 
     while (entry && !tree_has(entry, "spec.hosts", host))
         entry = next_of_kind(entry->next, "ServiceEntry");
     address = node_text(node_first(entry, "spec.endpoints"), "address");
-    if (!entry || str_starts(address, STR("unix:")) ||
-        (addr_parse_ip(address, &ip) && addr_is_loopback(&ip)))
+    port = node_text(node_first(entry, "spec.ports"), "number");
+    if (!entry || str_starts(address, STR("unix:")))
         return -1;
+    if (addr_parse_ip(address, &ip) && addr_is_loopback(&ip))
+        return examine_localhost(s, port);
     return refuse_outside(
         s, host,
-        arena_printf(&s->call->arena, "port %.*s of %.*s",
-                     STR_ARG(node_text(node_first(entry, "spec.ports"), "number")),
-                     STR_ARG(address)));
+        arena_printf(&s->call->arena, "port %.*s of %.*s", STR_ARG(port), STR_ARG(address)));
 }
 
 static int examine(struct securing *s, const struct node *destination)

@@ -88,8 +88,8 @@ static void report(const struct logged_call *c, enum problem_code code, const ch
     addr_format(&c->to, to);
     if (!l) {
         problem_raise_on(str_from(subject), code,
-                         "%s calls from %s to %s, a port whose guarded service is gone or not in "
-                         "force: start that service, or see what weft status says about the port",
+                         "%s calls from %s to %s, a closed port: call its site or service by name, "
+                         "or see what weft status says about the port",
                          verb, from, to);
         return;
     }

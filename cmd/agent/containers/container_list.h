@@ -5,9 +5,10 @@
  * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it,
  * and "refusal" if its labels must not be used; with "imageLabels", they are known to be those of
  * its image. It has "internal" if all its networks are, and "noIcc" if the containers of its
- * first network may not call each other. "unlisted" has the ids of containers that run while their
- * runtime is down, if there are any. "rootless" describes the containers of other users, if there
- * are any. The agent adds "hostPort" when it saves a list.
+ * first network may not call each other. It has "hostNetwork" if it is in the network of the host.
+ * "unlisted" has the ids of containers that run while their runtime is down, if there are any.
+ * "rootless" describes the containers of other users, if there are any. The agent adds "hostPort"
+ * when it saves a list.
  *
  * Ownership: everything lives in the list's arena.
  * Limits:    CONTAINER_LIST_BYTES, CONTAINER_ADDRESSES_MAX.
@@ -48,7 +49,7 @@ struct container {
     size_t binding_count;
     const struct node *labels; /* a map of strings, or NULL */
     uint16_t host_port;        /* at which the agent listens for its service; 0: none */
-    bool has_image_labels, is_internal, has_no_icc;
+    bool has_image_labels, is_internal, has_no_icc, has_host_network;
 };
 
 struct container_list { /* a zeroed one is empty */

@@ -284,7 +284,7 @@ static void refuse(struct container_services *c, struct container *x, const char
 
     x->host_port = 0;
     r->why = arena_str(&c->arena, str_from(why));
-    if (x->refusal.n == 0 && x->address_count > 0) {
+    if (x->refusal.n == 0 && (x->address_count > 0 || x->has_host_network)) {
         r->guess = mislabelled_read(x, c->agent->settings.container_services, &c->arena);
         ask_for_rules(c, x, &r->guess);
     }
@@ -615,9 +615,25 @@ static bool would_be_guarded(const struct container_services *c, const struct co
     return a->snapshot && mislabelled_is_guarded(m, &a->catalog);
 }
 
+/* A label does not close a port that agent.ini excludes, or that the agent or a service has. */
+static bool is_host_port_in_use(const struct container_services *c, uint16_t port)
+{
+    const struct self *self = &c->agent->self;
+    bool is = agent_has_port(&c->agent->settings, port);
+
+    for (size_t i = 0; i < self->excluded_count; i++)
+        is |= port >= self->excluded[i].first && port <= self->excluded[i].last;
+    for (size_t i = 0; i < c->file_count; i++)
+        is |= c->agent->local.services[i].port == port ||
+              c->agent->local.services[i].app.port == port;
+    return is;
+}
+
 static bool has_service_at(const struct container_services *c, const struct container *x,
                            uint16_t port)
 {
+    if (x->has_host_network)
+        return is_host_port_in_use(c, port);
     for (size_t i = 0; i < c->file_count; i++) {
         if (place_in(x, &c->agent->local.services[i]).port == port)
             return true;
@@ -699,7 +715,7 @@ static void report_refusal(const struct container_services *c, const struct cont
     problems_add(p, PROBLEM_CONTAINER_REFUSED, "container %.*s is not a service%.*s: %.*s%s",
                  STR_ARG(x->name), STR_ARG(buf_str(&closed)),
                  STR_ARG(r->why.n ? r->why : STR(IDLE_LABELS_REMEDY)),
-                 count > 0 && r->why.n > 0 && x->refusal.n == 0
+                 count > 0 && r->why.n > 0 && x->refusal.n == 0 && !x->has_host_network
                      ? "; create the container again with correct labels"
                      : "");
     buf_done(&closed);

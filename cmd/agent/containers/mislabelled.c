@@ -138,9 +138,10 @@ void mislabelled_write_section(const struct mislabelled *m, const struct contain
 {
     char text[ADDR_TEXT_MAX];
 
+    /* A section without a port must name callers. They are dropped again. */
     buf_printf(out, "[service %.*s]\nnamespace = %.*s\ninstance = %.*s\ncontainers = %s\n",
                STR_ARG(m->meant.name), STR_ARG(m->meant.ns), STR_ARG(x->id),
-               addr_format_ip(&x->addresses[0], text));
+               x->address_count > 0 ? addr_format_ip(&x->addresses[0], text) : "127.0.0.1");
     for (size_t i = 0; i < m->meant.labels.count; i++) {
         const struct label *l = &m->meant.labels.items[i];
         struct json_writer w = json_writer(out);

@@ -276,20 +276,22 @@ bool container_ports_refresh(struct container_ports *p)
 struct capture_inbound *container_ports_add(struct container_ports *p, struct capture_inbound *list,
                                             size_t *count)
 {
-    const size_t others = *count;
+    struct service_list services;
 
     (void)container_ports_refresh(p); /* the plan has the result */
-    if (!p || p->count == 0)
+    if (!p)
         return list;
-    list = mem_realloc(list, (others + p->count) * sizeof(*list));
-    for (size_t i = 0; i < p->count; i++) {
-        size_t k = 0;
+    services = list_services(p);
+    list = mem_realloc(list, (*count + p->count + services.count + 1) * sizeof(*list));
+    for (size_t i = 0; i < p->count; i++)
+        *count = inbound_ports_close(p->agent, p->items[i].port, list, *count);
+    for (size_t i = 0; i < services.count; i++) {
+        const struct container_place *at = &services.items[i].place;
 
-        while (k < others && list[k].port != p->items[i].port)
-            k++;
-        if (k == others && !inbound_port_must_stay_open(p->agent, p->items[i].port))
-            list[(*count)++] = (struct capture_inbound){p->items[i].port, CAPTURE_CLOSED};
+        if (at->container->has_host_network)
+            *count = inbound_ports_close(p->agent, at->port, list, *count);
     }
+    mem_free(services.items);
     return list;
 }
 

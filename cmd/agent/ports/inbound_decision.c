@@ -1,5 +1,6 @@
 #include "cmd/agent/ports/inbound_decision.h"
 
+#include "mesh/base/bounded.h"
 #include "mesh/compile/guarded.h"
 #include "mesh/snapshot/refusals.h"
 
@@ -125,6 +126,15 @@ size_t inbound_decide_ports(const struct inbound_facts *f, const struct inbound_
         count = close_uncovered(f, &services[i], out, count);
     for (size_t i = 0; i < service_count; i++)
         count = close_application(f, &services[i], out, count);
+    return count;
+}
+
+size_t inbound_decide_closed(const struct inbound_facts *f, uint16_t port,
+                             struct capture_inbound *ports, size_t count)
+{
+    if (count < CAPTURE_INBOUND_MAX && find_port(ports, count, port) == count &&
+        !inbound_decide_stays_open(f, port))
+        set_port(&NEXT_SLOT(ports, count, CAPTURE_INBOUND_MAX), port, CAPTURE_CLOSED);
     return count;
 }
 

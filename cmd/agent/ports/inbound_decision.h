@@ -36,6 +36,9 @@ struct inbound_service {
 /* Fills `out`, which has room for the listeners and twice the services. Returns the count. */
 size_t inbound_decide_ports(const struct inbound_facts *f, const struct inbound_service *services,
                             size_t service_count, struct capture_inbound *out);
+/* Appends a closed port, unless the list has it or it must stay open. Returns the new count. */
+size_t inbound_decide_closed(const struct inbound_facts *f, uint16_t port,
+                             struct capture_inbound *ports, size_t count);
 /* Do `ports` leave open the port of an application whose service refuses callers? */
 bool inbound_decide_exposed(const struct inbound_facts *f, const struct inbound_service *s,
                             const struct capture_inbound *ports, size_t port_count);

@@ -1,15 +1,13 @@
 #include "cmd/agent/ports/inbound_ports.h"
 
+#include "cmd/agent/ports/backend_ports.h"
 #include "cmd/agent/ports/inbound_decision.h"
 #include "cmd/agent/ports/ssh_ports.h"
 #include "mesh/base/mem.h"
-#include "mesh/kinds/kinds.h"
-#include "mesh/kinds/site.h"
-#include "mesh/kinds/virtual_service.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
-#include "mesh/snapshot/refusals.h"
+#include "mesh/snapshot/snapshot.h"
 
 /* ---- the list ---- */
 
@@ -65,14 +63,29 @@ struct capture_inbound *inbound_ports_list(const struct agent_state *a, const st
 {
     const struct inbound_facts f = facts_of(a);
     const size_t n = a->local.service_count;
-    struct capture_inbound *ports = mem_array(f.listener_count + 2 * n + 1, sizeof(*ports));
+    const struct backend_ports backends = backend_ports_list(a);
+    struct capture_inbound *ports =
+        mem_array(f.listener_count + 2 * n + backends.count + 1, sizeof(*ports));
     struct inbound_service *services = mem_array(n + 1, sizeof(*services));
 
     for (size_t i = 0; i < n; i++)
         services[i] = describe(a, ssh, &a->local.services[i]);
     *count = inbound_decide_ports(&f, services, n, ports);
+    for (size_t i = 0; i < backends.count; i++) {
+        if (!backends.items[i].has_other_use && !ssh_ports_has(ssh, backends.items[i].port))
+            *count = inbound_decide_closed(&f, backends.items[i].port, ports, *count);
+    }
+    mem_free(backends.items);
     mem_free(services);
     return ports;
+}
+
+size_t inbound_ports_close(const struct agent_state *a, uint16_t port,
+                           struct capture_inbound *ports, size_t count)
+{
+    const struct inbound_facts f = facts_of(a);
+
+    return inbound_decide_closed(&f, port, ports, count);
 }
 
 /* ---- applications that stay reachable ---- */
@@ -147,103 +160,28 @@ static void check_application(const struct agent_state *a, const struct local_se
                      s->listen.family ? "" : ", and set listen in services.d");
 }
 
-static bool is_known_port(const struct agent_state *a, const struct capture_inbound *ports,
-                          size_t count, uint16_t port)
+static bool is_protected(const struct capture_inbound *ports, size_t count, uint16_t port)
 {
-    bool is = false;
-
-    for (size_t i = 0; i < count; i++)
-        is |= ports[i].port == port && ports[i].access != CAPTURE_OPEN;
-    for (size_t i = 0; i < a->local.service_count; i++)
-        is |= a->local.services[i].app.port == port;
-    return is;
+    for (size_t i = 0; i < count; i++) {
+        if (ports[i].port == port)
+            return ports[i].access != CAPTURE_OPEN;
+    }
+    return false;
 }
 
-/* Notes a port that only a Sidecar's defaultEndpoint names. The guard leaves such ports alone, so
- * that a document cannot close any port of a host. */
-static void note_default_endpoint(const struct agent_state *a, const struct listener *l,
-                                  const struct capture_inbound *ports, size_t count,
-                                  struct problems *p)
+static void check_backend(const struct agent_state *a, const struct backend_port *b,
+                          struct problems *p)
 {
-    const struct cluster *c = l->kind == LISTENER_INBOUND && listener_refuses_callers(l)
-                                  ? snapshot_cluster(a->snapshot, l->cluster)
-                                  : NULL;
+    const struct addr found = inbound_port_listener(a, b->port);
     char at[ADDR_TEXT_MAX];
-    struct addr found;
 
-    if (!c || !c->local.port || c->local_socket.n > 0 ||
-        is_known_port(a, ports, count, c->local.port) ||
-        !(addr_is_loopback(&c->local) || local_address_exists(&c->local)))
-        return;
-    found = inbound_port_listener(a, c->local.port);
     if (found.family)
         problems_add(p, PROBLEM_APPLICATION_EXPOSED,
-                     "the application of service %.*s/%.*s listens at %s, which stays open past "
-                     "its policies because services.d does not name that port: bind the "
-                     "application to 127.0.0.1",
-                     STR_ARG(l->workload_ns), STR_ARG(l->workload), addr_format(&found, at));
-}
-
-static void add_destinations(const struct object *routes, struct map *hosts)
-{
-    const struct virtual_service *vs = routes->spec;
-
-    for (size_t i = 0; i < vs->http_count; i++) {
-        for (size_t k = 0; k < vs->http[i].route_count; k++)
-            map_put(hosts, vs->http[i].route[k].destination.host, hosts);
-    }
-}
-
-/* Collect the destinations of the sites that have a restriction. */
-static void find_restricted_backends(const struct catalog *c, struct map *hosts)
-{
-    struct map sites = {0};
-
-    for (size_t i = 0; i < c->object_count; i++) {
-        const struct object_meta *m = &c->objects[i]->meta;
-        const struct str site = labels_get(&m->labels, STR(SITE_LABEL));
-
-        if (m->kind->id == KIND_AUTHORIZATION_POLICY && site.n > 0)
-            map_put(&sites, site, &sites);
-    }
-    for (size_t i = 0; sites.count > 0 && i < c->object_count; i++) {
-        const struct object *o = c->objects[i];
-
-        if (site_virtual_service(o) &&
-            map_get(&sites, labels_get(&o->meta.labels, STR(SITE_LABEL))))
-            add_destinations(o, hosts);
-    }
-    map_done(&sites);
-}
-
-/* Only a document names the port of a site's backend at localhost, so it is not closed either. */
-static void check_site_backends(const struct agent_state *a, struct problems *p)
-{
-    struct map hosts = {0};
-    char at[ADDR_TEXT_MAX];
-
-    find_restricted_backends(&a->catalog, &hosts);
-    for (size_t i = 0; hosts.count > 0 && i < a->snapshot->cluster_count; i++) {
-        const struct cluster *c = a->snapshot->clusters[i];
-        const struct listener *own;
-        const struct addr *to;
-        struct addr found;
-
-        if (!str_ends(c->service_fqdn, STR(SITE_BACKEND_DOMAIN)) || !c->endpoints ||
-            c->endpoints->count == 0 || !map_get(&hosts, c->service_fqdn))
-            continue;
-        to = &c->endpoints->endpoints[0].addr;
-        own = snapshot_inbound(a->snapshot, to->port);
-        if (!addr_is_loopback(to) || (own && listener_refuses_callers(own)))
-            continue;
-        found = inbound_port_listener(a, to->port);
-        if (found.family)
-            problems_add(p, PROBLEM_APPLICATION_EXPOSED,
-                         "the backend of a restricted site listens at %s, where callers bypass the "
-                         "site's restrictions: bind it to 127.0.0.1",
-                         addr_format(&found, at));
-    }
-    map_done(&hosts);
+                     "the %s listens at %s, where callers bypass its policies, and the agent "
+                     "cannot close that port: bind it to 127.0.0.1",
+                     b->is_of_site ? "backend of a restricted site"
+                                   : "defaultEndpoint of a Sidecar",
+                     addr_format(&found, at));
 }
 
 void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports *ssh,
@@ -251,6 +189,7 @@ void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports 
 {
     const struct inbound_facts f = facts_of(a);
     struct capture_inbound *ports = NULL;
+    struct backend_ports backends;
     size_t count = 0;
 
     if (!a->snapshot)
@@ -263,8 +202,11 @@ void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports 
         if (inbound_decide_exposed(&f, &s, ports, count))
             check_application(a, s.service, p);
     }
-    for (size_t i = 0; i < f.listener_count; i++)
-        note_default_endpoint(a, f.listeners[i], ports, count, p);
-    check_site_backends(a, p);
+    backends = backend_ports_list(a);
+    for (size_t i = 0; i < backends.count; i++) {
+        if (!is_protected(ports, count, backends.items[i].port))
+            check_backend(a, &backends.items[i], p);
+    }
+    mem_free(backends.items);
     mem_free(ports);
 }

@@ -1,8 +1,9 @@
 /* Which ports of this host are captured, guarded or closed (`inbound` of capture.h).
  *
  * An application that is called at another port than its own, as with `listen`, must not be
- * reachable past the agent. Its port is closed if the service would refuse any caller. Where that
- * is impossible, an application that other hosts can reach is reported as a problem.
+ * reachable past the agent. Its port is closed if the service would refuse any caller, and so is
+ * that of a restricted site's backend at localhost. Where that is impossible, an application that
+ * other hosts can reach is reported as a problem.
  *
  * Threads:   the control thread.
  */
@@ -18,6 +19,9 @@ struct ssh_ports;
 /* The caller frees the list. Before the first configuration it has only held and closed ports. */
 struct capture_inbound *inbound_ports_list(const struct agent_state *a, const struct ssh_ports *ssh,
                                            size_t *count);
+/* Appends a closed port, unless the list has it or it must stay open. Returns the new count. */
+size_t inbound_ports_close(const struct agent_state *a, uint16_t port,
+                           struct capture_inbound *ports, size_t count);
 void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports *ssh,
                             struct problems *p);
 

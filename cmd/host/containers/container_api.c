@@ -155,6 +155,8 @@ static int parse_answer(struct str answer, struct container_list *l, struct err 
         c->image = node_text(n, "ImageID");
         c->unready = why_unready(n);
         c->labels = read_labels(n, &l->arena);
+        c->has_host_network = str_eq(node_text(n, "HostConfig.NetworkMode"), STR("host")) ||
+                              node_path(n, "NetworkSettings.Networks.host");
         read_addresses(n, c);
         read_bindings(n, &l->arena, c);
     }

@@ -658,12 +658,19 @@ def test_a_label_that_cannot_be_used_is_reported(m, flags, words):
 
 
 @LONG
-def test_a_mislabelled_container_is_closed_while_its_service_would_be_guarded(m):
+@pytest.mark.parametrize(
+    "flags,port",
+    [
+        ("--label weft.services=lax/api:8080 -p 8089:8080", 8089),
+        ("--label weft.service=lax/api:8080 --network host", 8080),
+    ],
+)
+def test_a_mislabelled_container_is_closed_while_its_service_would_be_guarded(m, flags, port):
     def is_open():
-        return m["stranger"].http(f"http://{box.ip4}:8089/", timeout=1).status == 200
+        return m["stranger"].http(f"http://{box.ip4}:{port}/", timeout=1).status == 200
 
     box = m["box"]
-    box.launch("docker", "typo", "--label weft.services=lax/api:8080 -p 8089:8080")
+    box.launch("docker", "typo", flags)
     wait_until("it is reported", lambda: "typo is not a service: " in str(box.container_problems()))
     wait_until("it is open", is_open)
     m.apply(lax("AuthorizationPolicy", {}))

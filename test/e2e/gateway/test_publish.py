@@ -257,17 +257,29 @@ def test_a_program_on_loopback_of_the_gateway_is_served_as_by_a_local_proxy(m):
     assert (seen["peer"], dict(seen["headers"])["x-forwarded-for"]) == ("127.0.0.1", m["office"].ip4)
 
 
-def test_a_restricted_backend_at_localhost_is_a_problem_if_it_listens_at_other_addresses(m):
-    def is_reported():
-        return "application-exposed" in m.edge.weft("status", "-o", "json").stdout
+@pytest.mark.parametrize("port,how", [(9001, "flag"), (9003, "policy"), (9004, "service")])
+def test_a_restricted_backend_at_localhost_is_closed_at_other_addresses(m, port, how):
+    def is_open():
+        return m.outside.http(f"http://{m.edge.ip4}:{port}/").status == 200
 
-    m.edge.app("wide", 9001, APP)
-    m["edge2"].app("narrow", 9001, APP, BIND="127.0.0.1")
-    must(m.publish("wide.own.test", "--to", "localhost:9001", "--credential", "own"))
-    assert not is_reported()
-    must(m.publish("wide.own.test", "--allow", m["office"].ip4))
-    wait_until("it is reported", is_reported)
-    assert "application-exposed" not in m["edge2"].weft("status", "-o", "json").stdout
+    site = f"{how}.own.test"
+    m.edge.app(f"wide-{how}", port, APP)
+    m["edge2"].app(f"narrow-{how}", port, APP, BIND="127.0.0.1")
+    if how == "service":
+        must(m.edge.weft("service", "add", "wide", f"port={port}", "protocol=http"))
+    must(m.publish(site, "--to", f"localhost:{port}", "--credential", "own", "--gateway", "edge"))
+    assert how == "service" or is_open()  # a plaintext caller of a service would stop the next command
+    if how == "policy":
+        spec = {"action": "DENY", "rules": [{"to": [{"operation": {"hosts": [site], "paths": ["/admin"]}}]}]}
+        head = {"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy", "metadata": {"name": "by-hand"}}
+        m.apply(json.dumps({**head, "spec": {"selector": {"matchLabels": {"app": "edge"}}, **spec}}))
+    else:
+        must(m.publish(site, "--allow", m["office"].ip4))
+    assert not is_open() and "application-exposed" not in m.edge.status()["problemCodes"]
+    assert "127.0.0.1" in json.loads(must(m.fetch(f"https://{site}/", *at(m.edge), by=m["office"])))["peer"]
+    if how == "policy":
+        m.delete("AuthorizationPolicy", "by-hand")
+        wait_until("it is open again", is_open)
 
 
 def test_a_restriction_is_not_done_while_a_host_of_its_gateway_is_away(m):

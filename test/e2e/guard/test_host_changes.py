@@ -103,15 +103,16 @@ def test_the_callers_of_an_application_behind_listen_are_predicted_and_counted(m
     assert h.metric("weft_guard_refusals_total") == h.weft("failures").stdout.count("the guard refused") == 2
 
 
-def test_a_port_that_only_a_sidecar_names_is_reported_while_it_is_open(m):
+def test_a_port_that_only_a_sidecar_names_is_closed_while_it_has_rules(m):
     h = serving(m, "side").join()
     h.app("second", 9090, WITNESS, "serve", h.dir / "served-too", 9090)
     ingress = {"port": {"number": 9080, "name": "http", "protocol": "HTTP"}, "defaultEndpoint": "127.0.0.1:9090"}
     head = {"apiVersion": "networking.istio.io/v1", "kind": "Sidecar", "metadata": {"name": "side"}}
     m.apply(json.dumps({**head, "spec": {"workloadSelector": {"labels": {"app": "side"}}, "ingress": [ingress]}}))
-    assert "stays open" not in " ".join(h.status()["problems"])
-    m.apply(strict("side"))
-    assert is_served(m["stranger"], h.ip4, 9090) and ":9090, which stays open" in " ".join(h.status()["problems"])
+    assert is_served(m["stranger"], h.ip4, 9090)
+    m.apply(policy("side", rules=[{}]))
+    assert not is_served(m["stranger"], h.ip4, 9090) and "application-exposed" not in codes(h)
+    assert is_served(m["stranger"], h.ip4, 9080)
 
 
 def test_the_registered_port_behind_a_sidecar_ingress_keeps_its_rules(m):
