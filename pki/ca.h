@@ -85,7 +85,12 @@ int ca_write_folder(const struct ca *ca, struct err *err) MUST_USE;
 /* Protect keys by `to`, or by nothing if that is empty: those of a record, which is appended to `out`, and those in a folder. Keys may
  * have the one or the other passphrase, so that it can be repeated. The number of keys that were changed is added to *changed. */
 int ca_protect_record(struct str record, struct str from, struct str to, struct buf *out, size_t *changed, struct err *err) MUST_USE;
-int ca_protect_folder(const char *dir, struct str from, struct str to, size_t *changed, struct err *err) MUST_USE;
+struct ca_protected {
+    size_t changed;        /* as above */
+    bool skips_unreadable; /* a file that cannot be read as a key is no failure */
+    struct err unreadable; /* the last such file */
+};
+int ca_protect_folder(const char *dir, struct str from, struct str to, struct ca_protected *done, struct err *err) MUST_USE;
 
 /* Store formats 1 and 2 have the whole authority in the folder. ca_import appends its record. When that is stored, ca_import_finish
  * moves the files that the record replaces to the folder `kept`; cut short, it can be repeated. */

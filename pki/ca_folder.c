@@ -103,7 +103,7 @@ int ca_write_key(const char *dir, const char *name, const struct key *k, struct 
 }
 
 static int protect_file(const char *dir, const char *name, struct str from, struct str to,
-                        size_t *changed, struct err *err)
+                        struct ca_protected *done, struct err *err)
 {
     char *text = mem_zalloc(KEY_LOCK_PEM_MAX);
     struct secret pem;
@@ -112,18 +112,24 @@ static int protect_file(const char *dir, const char *name, struct str from, stru
 
     secret_init(&pem, KEY_LOCK_PEM_MAX);
     if (read_key_text(dir, name, text, &n, err) ||
-        ca_protect_key((struct str){text, n}, from, to, &pem, err) ||
-        (pem.buf.n && ca_write_text(dir, name, secret_str(&pem), err)))
+        ca_protect_key((struct str){text, n}, from, to, &pem, err)) {
         rc = err_wrap(err, "%s/%s", dir, name);
-    else if (pem.buf.n)
-        ++*changed;
+        if (done->skips_unreadable) {
+            done->unreadable = *err;
+            rc = 0;
+        }
+    } else if (pem.buf.n && ca_write_text(dir, name, secret_str(&pem), err)) {
+        rc = err_wrap(err, "%s/%s", dir, name);
+    } else if (pem.buf.n) {
+        done->changed++;
+    }
     secret_done(&pem);
     key_wipe(text, KEY_LOCK_PEM_MAX);
     mem_free(text);
     return rc;
 }
 
-int ca_protect_folder(const char *dir, struct str from, struct str to, size_t *changed,
+int ca_protect_folder(const char *dir, struct str from, struct str to, struct ca_protected *done,
                       struct err *err)
 {
     char **names = NULL;
@@ -131,7 +137,7 @@ int ca_protect_folder(const char *dir, struct str from, struct str to, size_t *c
     int rc = file_is_absent(dir) ? 0 : file_list(dir, key_suffixes, &names, &count, err);
 
     for (size_t i = 0; i < count && rc == 0; i++)
-        rc = protect_file(dir, names[i], from, to, changed, err);
+        rc = protect_file(dir, names[i], from, to, done, err);
     file_list_free(names, count);
     return rc;
 }

@@ -246,28 +246,38 @@ static void run(struct task *t, unsigned notes)
 
 /* ---- assembly ---- */
 
-/* Keys that were stored plain get the passphrase that there is now. */
+/* Keys that were stored plain get the passphrase that there is now. A file that the server cannot read as a key is not its own. */
+static int encrypt_keys(struct server_state *s, const char *dir, struct str passphrase, struct err *err)
+{
+    struct ca_protected done = {.skips_unreadable = true};
+
+    if (authority_row_protect(s->store, dir, STR_NONE, passphrase, &done, err))
+        return err_wrap(err, "a key of the certificate authority cannot be encrypted with its passphrase");
+    if (*done.unreadable.text)
+        problem_keep_on(STR("passphrase"), PROBLEM_AUTHORITY_FILES_OUTDATED,
+                        "a key of the certificate authority may be stored without its passphrase (%s): correct that, and restart the server",
+                        done.unreadable.text);
+    if (done.changed == 0)
+        return 0;
+    log_info("keys of the certificate authority are encrypted now keys=%zu", done.changed);
+    ca_close(s->ca);
+    s->ca = authority_row_open(s->store, dir, passphrase, err);
+    return s->ca ? 0 : -1;
+}
+
 static int open_ca(struct server_state *s, const char *dir, struct err *err)
 {
     struct secret passphrase;
-    size_t changed = 0;
-    struct err unchanged;
+    int rc = -1;
 
     secret_init(&passphrase, CA_PASSPHRASE_MAX);
     if (passphrase_find(NULL, &s->settings, &passphrase, err) == 0)
         s->ca = authority_row_open(s->store, dir, secret_str(&passphrase), err);
     s->has_ca_passphrase = passphrase.buf.n > 0;
-    if (s->ca && s->has_ca_passphrase && authority_row_protect(s->store, dir, STR_NONE, secret_str(&passphrase), &changed, &unchanged))
-        problem_keep_on(STR("passphrase"), PROBLEM_AUTHORITY_FILES_OUTDATED,
-                        "a key of the certificate authority may be stored without its passphrase (%s): correct that, and restart the server",
-                        unchanged.text);
-    if (changed) {
-        log_info("keys of the certificate authority are encrypted now keys=%zu", changed);
-        ca_close(s->ca);
-        s->ca = authority_row_open(s->store, dir, secret_str(&passphrase), err);
-    }
+    if (s->ca)
+        rc = s->has_ca_passphrase ? encrypt_keys(s, dir, secret_str(&passphrase), err) : 0;
     secret_done(&passphrase);
-    return s->ca ? 0 : -1;
+    return rc;
 }
 
 static int open_state(struct server *server, struct err *err)

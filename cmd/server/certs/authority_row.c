@@ -96,16 +96,16 @@ static int protect_rows(struct store *s, const char *state_dir, struct str from,
 }
 
 int authority_row_protect(struct store *s, const char *state_dir, struct str from, struct str to,
-                          size_t *changed, struct err *err)
+                          struct ca_protected *done, struct err *err)
 {
     struct arena a;
     int rc = 0;
 
     arena_init(&a);
-    *changed = 0;
-    if (migrate(s, state_dir, &a, err) || protect_rows(s, state_dir, from, to, changed, &a, err) ||
-        ca_protect_folder(server_path(&a, state_dir, SERVER_CA), from, to, changed, err) ||
-        ca_protect_folder(server_path(&a, state_dir, KEPT_DIR), from, to, changed, err))
+    if (migrate(s, state_dir, &a, err) ||
+        protect_rows(s, state_dir, from, to, &done->changed, &a, err) ||
+        ca_protect_folder(server_path(&a, state_dir, SERVER_CA), from, to, done, err) ||
+        ca_protect_folder(server_path(&a, state_dir, KEPT_DIR), from, to, done, err))
         rc = -1;
     arena_done(&a);
     return rc;

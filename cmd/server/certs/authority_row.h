@@ -10,6 +10,7 @@
 
 #include "cmd/server/peers/peers.h"
 
+struct ca_protected;
 struct ledger_audit;
 
 #define AUTHORITY_ROW "/ca"
@@ -24,7 +25,7 @@ int authority_row_write(struct store *s, struct str before, struct str record,
 /* Give all keys of a state folder and its store another passphrase, also those for JWTs. On etcd
  * the new records wait in files until this server runs. */
 int authority_row_protect(struct store *s, const char *state_dir, struct str from, struct str to,
-                          size_t *changed, struct err *err) MUST_USE;
+                          struct ca_protected *done, struct err *err) MUST_USE;
 /* Open the authority of a state folder, which is migrated if it is of store format 1 or 2. */
 struct ca *authority_row_open(struct store *s, const char *state_dir, struct str passphrase,
                               struct err *err) MUST_USE;

@@ -53,6 +53,7 @@ static void warn_of_old_copies(const struct ca *ca)
 static int protect(const char *state, struct str from, struct str to, size_t *changed,
                    struct arena *a, struct err *err)
 {
+    struct ca_protected done = {0};
     struct owner owner;
     struct stat st;
     struct ca *ca = NULL;
@@ -67,7 +68,8 @@ static int protect(const char *state, struct str from, struct str to, size_t *ch
     store = store_open(server_path(a, state, SERVER_DATABASE), err);
     if (!store)
         return -1;
-    rc = authority_row_protect(store, state, from, to, changed, err);
+    rc = authority_row_protect(store, state, from, to, &done, err);
+    *changed = done.changed;
     if (rc == 0) { /* keys stay as they are if nobody gave their passphrase */
         ca = authority_row_open(store, state, to, err);
         rc = ca ? 0 : -1;

@@ -11,7 +11,7 @@ import pytest
 from clocks import Clock
 from conftest import APP
 from faults import Lone
-from mesh import Mesh, wait_until
+from mesh import PATIENCE, Mesh, binary, wait_until
 
 
 def openssl(where, *argv):
@@ -432,13 +432,19 @@ def test_keys_are_encrypted_from_the_first_day_or_later(s, tmp_path):
         assert not re.search(b"BEGIN (EC )?PRIVATE KEY", file.read_bytes()), file
 
 
-def test_a_key_that_cannot_be_encrypted_is_a_problem(s):
-    secret = s.dir / "secret"
+def test_a_server_does_not_start_with_a_key_that_it_cannot_encrypt(s):
+    secret, folder = s.dir / "secret", s.state / "ca"
     secret.write_text("correct horse")
     assert s.init("--ca-passphrase-file", secret).returncode == 0
-    (s.state / "ca" / "other.key").write_text("no key")
+    (folder / "other.key").write_text("no key")
+    openssl(folder, "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "plain.key")
+    read_only = f'mount --bind -o ro {folder} {folder} && exec "$@"'
+    argv = ["unshare", "--mount", "sh", "-c", read_only, "sh", binary(), "server", "run"]
+    done = subprocess.run(argv, env=s.env, capture_output=True, text=True, timeout=PATIENCE)
+    assert done.returncode != 0 and "cannot be encrypted" in done.stderr and "plain.key" in done.stderr
     s.start()
-    assert "may be stored without its passphrase" in str(s.api("GET", "/v1/status")[1]["problems"])
+    assert "ENCRYPTED" in (folder / "plain.key").read_text()
+    assert "other.key" in str(s.api("GET", "/v1/status")[1]["problems"])
 
 
 def test_an_expiring_issuer_is_reported_and_can_still_be_replaced(s, tmp_path):

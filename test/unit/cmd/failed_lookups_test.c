@@ -95,10 +95,10 @@ static bool read_authority(const char *dir, struct arena *a)
 
 static bool protect_keys(const char *dir, struct arena *a)
 {
-    size_t changed = 0;
+    struct ca_protected done = {0};
     struct err err;
 
-    return ca_protect_folder(arena_printf(a, "%s/ca", dir).p, STR_NONE, STR("secret"), &changed,
+    return ca_protect_folder(arena_printf(a, "%s/ca", dir).p, STR_NONE, STR("secret"), &done,
                              &err) == 0;
 }
 

@@ -424,15 +424,16 @@ static size_t protect(const struct pki_world *w, struct buf *record, const char 
 {
     struct err err = {0};
     struct buf out;
-    size_t changed = 0;
+    struct ca_protected done = {0};
 
     buf_init(&out, CA_RECORD_MAX);
     CHECK_INT(
-        ca_protect_record(buf_str(record), str_from(from), str_from(to), &out, &changed, &err), 0);
-    CHECK_INT(ca_protect_folder(w->dir, str_from(from), str_from(to), &changed, &err), 0);
+        ca_protect_record(buf_str(record), str_from(from), str_from(to), &out, &done.changed, &err),
+        0);
+    CHECK_INT(ca_protect_folder(w->dir, str_from(from), str_from(to), &done, &err), 0);
     buf_done(record);
     *record = out;
-    return changed;
+    return done.changed;
 }
 
 TEST(encrypted_keys_need_their_passphrase)

@@ -319,10 +319,10 @@ TEST(the_passphrase_of_the_authority_protects_the_key)
 {
     struct server_world m;
     const struct sender shop = open_signing(&m);
-    size_t changed;
+    struct ca_protected done = {0};
 
-    WORLD_OK(&m.w, authority_row_protect(m.w.store, m.w.dir, STR_NONE, STR("secret"), &changed,
-                                         &m.w.err));
+    WORLD_OK(&m.w,
+             authority_row_protect(m.w.store, m.w.dir, STR_NONE, STR("secret"), &done, &m.w.err));
     CHECK(key_is_locked(stored_row(&m, m.w.store)));
     CHECK(token_of(&m, shop).n); /* the key in use stays */
     restart_signer(&m);
