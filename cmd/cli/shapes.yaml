@@ -65,7 +65,7 @@ RecentCall:
   # kinds
   side?: (gateway|inbound|outbound)
   from? to? authority?: string
-  mtlsDisabled? mutual? direct? older?: boolean
+  mtlsDisabled? mutual? direct? older? ownTls?: boolean
   # trials
   callers?:
     - service caller: string

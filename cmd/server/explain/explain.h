@@ -37,6 +37,7 @@ struct recorded_call {
     bool was_mtls_disabled; /* inbound: at the time of the call */
     bool is_direct;         /* inbound: it has reached the application past the agent */
     bool is_older;          /* it is direct, because it was open before its port was captured */
+    bool has_own_tls;       /* a connection that the caller's program has begun with TLS */
     struct addr from, to;
     struct str authority, method, path; /* a connection has no method */
 };

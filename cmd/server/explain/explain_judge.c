@@ -7,6 +7,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/document/decode.h"
 #include "mesh/snapshot/extension.h"
+#include "mesh/snapshot/refusals.h"
 #include "pki/jwk.h"
 #include "proxy/auth/authorize.h"
 #include "proxy/auth/limit_match.h"
@@ -368,6 +369,14 @@ static void judge_inbound(struct explanation *e, const struct host_view *v,
     e->is_tls_disabled = l->mtls == MTLS_DISABLE;
     if (!explain_tls(e, v, s, l, is_mutual))
         return;
+    if (e->has_own_tls && listener_reads_requests(l)) {
+        explain_refuse(
+            e, STEP_POLICY,
+            STR("closed, because its own TLS would hide requests from a RateLimit, an "
+                "extension or a RequestAuthentication: set protocol = tls for the service"),
+            STR_NONE, 0);
+        return;
+    }
     explain_filters(e, v, s, l, &j);
     if (!e->is_refused) {
         explain_extensions(e, l, j.info.stream != NULL);

@@ -53,6 +53,7 @@ struct explanation {
     bool refuses_unknown; /* the caller may not call destinations without an entry */
     bool may_be_unknown;  /* if it may, a name that no service has needs no explanation */
     bool is_connection;   /* the call is known not to be HTTP */
+    bool has_own_tls;     /* and begins with the TLS of its program */
     bool is_by_address;   /* only the called agent sees whether it is HTTP */
     bool is_tls_disabled; /* at the port that is called */
     bool is_recorded;     /* only the documents count, not which hosts are away at the moment */

@@ -18,6 +18,7 @@ static int make_recorded(struct explanation *e, const struct recorded_call *call
     e->query.method = call->method;
     e->query.path = call->path;
     e->is_connection = call->method.n == 0;
+    e->has_own_tls = call->has_own_tls;
     if (explain_make_request(e, STR(""), err))
         return -1;
     e->stream.in_head.authority = arena_lower(e->a, call->authority);

@@ -306,6 +306,7 @@ static bool read_call(const struct impact *m, const struct server_state *s, cons
     out->was_mtls_disabled = node_is_true(row, "mtlsDisabled");
     out->is_direct = node_is_true(row, "direct");
     out->is_older = node_is_true(row, "older");
+    out->has_own_tls = node_is_true(row, "ownTls");
     if (node_is_true(row, "mutual")) {
         out->identity = out->caller;
         return out->identity.n > 0;
