@@ -44,8 +44,8 @@ port = 8080
 protocol = http
 check = exec /bin/true
 check_timeout = 1m
-unit = web
 END
+[ ! -e /sys/fs/cgroup/cgroup.procs ] || echo "unit = web" >>/etc/weft/services.d/web.ini
 systemd-run --unit web python3 -m http.server -d /test/www 8080
 mkdir -p www etc/services.d
 weft join --name guest --start "$(weft token create)"

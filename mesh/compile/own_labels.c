@@ -3,14 +3,15 @@
 #include "mesh/compile/parts.h"
 
 static struct own_labels labels_of(struct arena *a, struct str identity,
-                                   const struct workload_labels *who)
+                                   const struct workload_labels *who, struct str host_service)
 {
     const struct peer_labels l = {.workload = who->workload,
                                   .app = who->app,
                                   .version = who->version,
                                   .canonical_service = who->canonical_service,
                                   .canonical_revision = who->canonical_revision,
-                                  .network = who->network};
+                                  .network = who->network,
+                                  .host_service = host_service};
 
     return (struct own_labels){arena_str(a, identity), peer_labels_format(&l, a)};
 }
@@ -24,7 +25,7 @@ void compile_own_labels(struct compiler *b)
 
     out->own_labels = ARENA_ARRAY(&out->arena, room, struct own_labels);
     NEXT_SLOT(out->own_labels, out->own_label_count, room) =
-        labels_of(&out->arena, b->identity, &b->who);
+        labels_of(&out->arena, b->identity, &b->who, STR_NONE);
     for (size_t i = 0; i < b->self->service_count; i++) {
         const struct local_service *s = &b->self->services[i];
         struct workload_labels who;
@@ -33,10 +34,11 @@ void compile_own_labels(struct compiler *b)
             continue;
         compile_who_is(&b->tmp, &s->labels, s->name, s->ns, &who);
         NEXT_SLOT(out->own_labels, out->own_label_count, room) =
-            labels_of(&out->arena, s->identity, &who);
+            labels_of(&out->arena, s->identity, &who, STR_NONE);
     }
 }
 
+/* The first labels are those of the default service. */
 void compile_add_own_labels(struct snapshot *s, const struct local_service *caller,
                             struct str network)
 {
@@ -49,5 +51,6 @@ void compile_add_own_labels(struct snapshot *s, const struct local_service *call
     s->own_labels = all;
     compile_who_is(&s->arena, &caller->labels, caller->name, caller->ns, &who);
     who.network = network;
-    NEXT_SLOT(all, s->own_label_count, room) = labels_of(&s->arena, caller->identity, &who);
+    NEXT_SLOT(all, s->own_label_count, room) =
+        labels_of(&s->arena, caller->identity, &who, s->own_labels[0].identity);
 }

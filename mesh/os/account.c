@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 
@@ -282,6 +283,20 @@ uint32_t account_first_person(struct str settings)
     const uint32_t last_system = read_setting(settings, STR("SYS_UID_MAX"), first - 1);
 
     return MIN(first, last_system + 1);
+}
+
+uint32_t account_read_first_person(void)
+{
+    struct err absent; /* the defaults apply */
+    struct buf settings;
+    uint32_t first;
+
+    buf_init(&settings, LIMIT_API_BODY_BYTES);
+    if (file_read(ACCOUNT_SETTINGS, &settings, &absent))
+        buf_clear(&settings);
+    first = account_first_person(buf_str(&settings));
+    buf_done(&settings);
+    return first;
 }
 
 bool account_is_person(uint32_t uid, uint32_t first_person)

@@ -47,6 +47,7 @@ struct account_ids account_local_uids(void);
 
 /* The first user id above those of system accounts, by the text of ACCOUNT_SETTINGS. */
 uint32_t account_first_person(struct str settings);
+uint32_t account_read_first_person(void); /* from that file */
 /* Is it a person's id? Those of directories and the subordinate ones of rootless containers are;
  * nobody and systemd's dynamic users are not. Source: login.defs(5), systemd's UIDS-GIDS.md. */
 bool account_is_person(uint32_t uid, uint32_t first_person);

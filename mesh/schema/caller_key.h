@@ -23,6 +23,7 @@ struct caller_key {
     /* "orders.service"; empty: any. For a Nomad allocation, patterns such as "ID.*.scope" that are
      * separated by spaces. */
     struct str unit;
+    bool is_unit_unknown; /* the host does not tell units, so any caller may be in it */
     struct cidr *containers;
     size_t container_count;
 };

@@ -4,7 +4,15 @@
 
 #define LENGTH_BYTES 2u
 
-enum { LABEL_WORKLOAD = 1, LABEL_APP, LABEL_VERSION, LABEL_SERVICE, LABEL_REVISION, LABEL_NETWORK };
+enum {
+    LABEL_WORKLOAD = 1,
+    LABEL_APP,
+    LABEL_VERSION,
+    LABEL_SERVICE,
+    LABEL_REVISION,
+    LABEL_NETWORK,
+    LABEL_HOST_SERVICE
+};
 
 struct str peer_labels_format(const struct peer_labels *l, struct arena *a)
 {
@@ -19,6 +27,7 @@ struct str peer_labels_format(const struct peer_labels *l, struct arena *a)
     protobuf_text(&b, LABEL_SERVICE, l->canonical_service);
     protobuf_text(&b, LABEL_REVISION, l->canonical_revision);
     protobuf_text(&b, LABEL_NETWORK, l->network);
+    protobuf_text(&b, LABEL_HOST_SERVICE, l->host_service);
     if (!b.failed) {
         b.p[0] = (char)((b.n - LENGTH_BYTES) >> 8);
         b.p[1] = (char)(b.n - LENGTH_BYTES);
@@ -52,7 +61,7 @@ bool peer_labels_parse(struct str message, struct peer_labels *out)
 
     *out = (struct peer_labels){0};
     while (protobuf_next(&p)) {
-        if (p.field <= LABEL_NETWORK && !is_text(p.text))
+        if (p.field <= LABEL_HOST_SERVICE && !is_text(p.text))
             return false;
         switch (p.field) {
         case LABEL_WORKLOAD:
@@ -72,6 +81,9 @@ bool peer_labels_parse(struct str message, struct peer_labels *out)
             break;
         case LABEL_NETWORK:
             out->network = p.text;
+            break;
+        case LABEL_HOST_SERVICE:
+            out->host_service = p.text;
             break;
         default:
             break;

@@ -5,9 +5,9 @@
  *            agreed by ALPN, upstream.c sends them right after the mutual TLS handshake, and the
  *            other agent's conn_detect.c reads them.
  * Format:    a two-byte length, then protobuf fields: 1 workload, 2 app, 3 version, 4 canonical
- *            service, 5 canonical revision, 6 network. Unknown fields are skipped. The top bit of
- *            the length requests the peer's labels in return, because any of several workloads may
- *            respond behind a gateway.
+ *            service, 5 canonical revision, 6 network, 7 host's service. Unknown fields are
+ *            skipped. The top bit of the length requests the peer's labels in return, because any
+ *            of several workloads may respond behind a gateway.
  * Safety:    the namespace and the principal come from the certificate. A workload chooses its
  *            other labels, as in its registration.
  * Threads:   any; the functions are pure.
@@ -25,6 +25,9 @@
 struct peer_labels {
     /* empty: not sent */
     struct str workload, app, version, canonical_service, canonical_revision, network;
+    /* Of a host's people: the identity of its default service. It is not proven, so a policy may
+     * refuse by it, but never admit. */
+    struct str host_service;
 };
 
 /* The encoded labels of one identity of this host. */

@@ -5,6 +5,7 @@
 #include "mesh/base/bounded.h"
 #include "mesh/base/text.h"
 #include "proxy/auth/path.h"
+#include "proxy/telemetry/attributes.h"
 
 /* No rule is passed by a later host: the application gets the authority that rules see. */
 #define LISTED_HOSTS_MAX 16
@@ -187,6 +188,30 @@ static void add_paths(struct variants *list)
         add_resolved(list, without_parameters(list->arena, other), VARIANT_DROPS_PARAMETERS);
 }
 
+/* ---- callers ---- */
+
+/* The value as it would be if the service of the caller's host had called. */
+static void add_host_service(struct variants *list, const struct stream_info *s,
+                             const struct attribute_ref *a)
+{
+    struct connection_info client = *s->client;
+    const struct stream_info as_service = {.client = &client, .rules = s->rules};
+    char scratch[ATTRIBUTE_TEXT_MAX];
+    struct identity service;
+    struct err ignored; /* then it names nobody */
+
+    if (identity_parse(client.labels->parsed.host_service, &service, &ignored))
+        return;
+    client.peer_uri = service.uri;
+    client.peer = &service;
+    add(list, arena_str(list->arena, attribute_get(&as_service, a, scratch).text), 0);
+}
+
+static bool is_person(const struct stream_info *s)
+{
+    return s->client->labels && s->client->labels->parsed.host_service.n > 0;
+}
+
 /* ---- header fields ---- */
 
 /* The literal value joins all fields of the name; an application may use any one of them. */
@@ -213,8 +238,12 @@ const struct variant *variants_of(const struct stream_info *s, const struct attr
     enum attribute id = a->id == ATTRIBUTE_REQUEST_HEADER ? attribute_of_field(a->name) : a->id;
     struct variants list = {.arena = s->arena, .literal = value};
 
+    if ((id == ATTRIBUTE_PEER_PRINCIPAL || id == ATTRIBUTE_PEER_NAMESPACE ||
+         id == ATTRIBUTE_PEER_ACCOUNT) &&
+        is_person(s))
+        add_host_service(&list, s, a);
     if (!s->stream)
-        return NULL;
+        return list.first;
     if (id == ATTRIBUTE_REQUEST_URL_PATH)
         add_paths(&list);
     else if (id == ATTRIBUTE_REQUEST_HOST)

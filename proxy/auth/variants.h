@@ -3,6 +3,7 @@
  * Routing ignores the port and the trailing dot of a host. Applications decode paths, drop path
  * parameters, fold the case of methods, use one of several fields of a name, and read "x_a" as
  * "x-a". A policy that compared only the literal value could be passed by another spelling.
+ * Likewise, a person who calls as a host has the identity of that host's service as a variant.
  *
  * Flow:      authorize.c compares the values that a rule forbids with all variants.
  * Ownership: the variants are in the arena of the request.

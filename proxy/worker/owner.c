@@ -353,7 +353,7 @@ struct owner_match owner_fits(struct owners *o, const struct socket_owner *w,
     if ((w->state != OWNER_KNOWN && w->state != OWNER_CLOSED) ||
         (k->has_user && !may_be_user(w, k)))
         return (struct owner_match){0, true};
-    if (k->unit.n && w->state == OWNER_CLOSED)
+    if (k->unit.n && (w->state == OWNER_CLOSED || k->is_unit_unknown))
         return (struct owner_match){rank, false};
     if (k->unit.n && !is_in_unit(o, w->group, k->unit))
         return (struct owner_match){0, true};

@@ -7,8 +7,11 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/os/account.h"
+#include "mesh/os/local_clients.h"
+#include "mesh/os/problems.h"
 
-#define SEARCH_PAUSE_MS 100 /* before the connections are searched again for the same user */
+#define SEARCH_PAUSE_MS 100  /* before the connections are searched again for the same user */
+#define BEHIND_PAUSE_MS 1000 /* between searches for an application, which list all connections */
 
 /* These start the programs of whoever asks, so a program that they have started has no unit. */
 #define SHARED_UNITS                                                                               \
@@ -114,6 +117,7 @@ void people_set(struct people *p, struct str name, const struct program *program
     p->count = count;
     for (size_t i = 0; i < count; i++)
         p->programs[i] = programs[i];
+    str_replace(&p->name, name);
     (void)snprintf(p->units[0], sizeof(p->units[0]), "%.*s.service", STR_ARG(name));
     (void)snprintf(p->units[1], sizeof(p->units[1]), "%.*s@.service", STR_ARG(name));
     for (size_t i = 0; i < COUNT(p->units); i++) {
@@ -140,7 +144,9 @@ size_t people_list(struct people *p, struct program out[PEOPLE_PROGRAMS_MAX])
 static bool is_program_account(const struct people *p, uint32_t user)
 {
     for (size_t i = 0; i < p->count; i++) {
-        if (p->programs[i].user == user || p->programs[i].worker == user)
+        const struct program *x = &p->programs[i];
+
+        if (x->user == user || x->worker == user || x->behind == user)
             return true;
     }
     return false;
@@ -165,15 +171,62 @@ static bool is_program(const struct people *p, struct owners *o, const struct so
     return is;
 }
 
-static bool is_worker(struct people *p, uint32_t user, int64_t now_ms)
+struct front_search {
+    struct people *people;
+    struct program *found;
+};
+
+/* Root and people have other programs too, so only the unit shows that it is this one. */
+static void note_client(const struct local_client *c, void *arg)
 {
-    if (user == p->missed_user && now_ms < p->missed_ms + SEARCH_PAUSE_MS)
+    struct front_search *search = arg;
+    const bool is_system = c->uid != 0 && !has_person_id(search->people, c->uid);
+
+    for (size_t i = 0; i < search->people->count; i++) {
+        struct program *x = &search->people->programs[i];
+
+        if ((is_system && (c->uid == x->user || c->uid == x->worker)) ||
+            (*x->unit && c->cgroup_id == x->group))
+            search->found = x;
+    }
+}
+
+/* A caller that has either a unit or a connection of the program may have been meant. */
+static bool is_behind_program(struct people *p, const struct socket_owner *caller, int64_t now_ms)
+{
+    struct front_search search = {p, NULL};
+    char unit[OWNER_UNIT_BYTES], subject[32];
+    int64_t *due_ms;
+
+    find_unit(caller->group, unit);
+    due_ms = &p->behind_due_ms[*unit != 0];
+    if (p->count == 0 || now_ms < *due_ms)
+        return false;
+    *due_ms = now_ms + BEHIND_PAUSE_MS;
+    local_clients_list(&p->sockets, caller->user, note_client, &search);
+    (void)snprintf(subject, sizeof(subject), "user %u", caller->user);
+    if (search.found && *unit) {
+        search.found->behind = caller->user;
+        problem_clear_on(str_from(subject), PROBLEM_NOTE);
+        return true;
+    }
+    if (search.found || *unit)
+        problem_raise_on(str_from(subject), PROBLEM_NOTE,
+                         "user %u%s%s calls as the host, and not as service %.*s: if it runs the "
+                         "service's application, set run_as = %u for the service",
+                         caller->user, *unit ? " in " : "", unit, STR_ARG(p->name), caller->user);
+    return false;
+}
+
+static bool serves_calls(struct people *p, const struct socket_owner *caller, int64_t now_ms)
+{
+    if (caller->user == p->missed_user && now_ms < p->missed_ms + SEARCH_PAUSE_MS)
         return false;
     for (size_t i = 0; i < p->count; i++)
-        find_worker(p, &p->programs[i], user);
-    if (is_program_account(p, user))
+        find_worker(p, &p->programs[i], caller->user);
+    if (is_program_account(p, caller->user) || is_behind_program(p, caller, now_ms))
         return true;
-    p->missed_user = user;
+    p->missed_user = caller->user;
     p->missed_ms = now_ms;
     return false;
 }
@@ -203,7 +256,7 @@ bool people_have(struct people *p, struct owners *o, const struct socket_owner *
     is_person = !is_program(p, o, caller);
     for (size_t i = 0; is_person && i < p->count; i++) /* it may have just begun to listen */
         find_listener(p, &p->programs[i]);
-    is_person = is_person && !is_program(p, o, caller) && !is_worker(p, caller->user, now_ms);
+    is_person = is_person && !is_program(p, o, caller) && !serves_calls(p, caller, now_ms);
     (void)pthread_mutex_unlock(&p->lock);
     return is_person;
 }
@@ -219,4 +272,5 @@ void people_done(struct people *p)
     (void)pthread_mutex_destroy(&p->lock);
     sockdiag_close(&p->sockets);
     mem_free(p->programs);
+    str_free(p->name);
 }

@@ -6,6 +6,9 @@
  * remembered while nothing listens, and another person's account replaces it only from a unit. A
  * unit with the service's name counts from the start.
  *
+ * The program may be a proxy. So an account counts too once it calls from a systemd service while
+ * it serves a connection of the program. Without a unit, any person could ask the program for one.
+ *
  * Flow:      cmd/agent sets the programs, has them looked at now and then, and saves the findings.
  *            proxy/http/client.c asks once for each connection. People have rules of their own,
  *            which are compiled when the first one calls and asks for PEOPLE_KEY.
@@ -32,6 +35,7 @@ struct program {
     char socket[108]; /* the path of a Unix socket, or empty */
     uint32_t user;    /* of the listening socket */
     uint32_t worker;  /* that accepts the connections of root's socket */
+    uint32_t behind;  /* of the application to which the program passes its calls */
     bool has_listened;
     char unit[OWNER_UNIT_BYTES];
     uint64_t group;           /* for which `unit` was found */
@@ -44,10 +48,12 @@ struct people {
     pthread_mutex_t lock; /* for the rest */
     struct program *programs;
     size_t count;
+    struct str name;                 /* of the service; owned */
     char units[2][OWNER_UNIT_BYTES]; /* NAME.service and NAME@.service */
     struct sockdiag sockets;
     uint32_t missed_user; /* who was last not found among the workers */
     int64_t missed_ms;
+    int64_t behind_due_ms[2]; /* of the next search for a caller without and with a unit */
 };
 
 void people_init(struct people *p);

@@ -53,6 +53,15 @@ lacks_balancers() {
     return 1
 }
 
+lacks_units() { # [SOCKET]
+    for file in "$config"/services.d/*.ini; do
+        [ -r "$file" ] && [ -n "$(setting "$file" unit)" ] || continue
+        WEFT_CONTEXT=local timeout 20 "$weft" status -o json ${1:+--socket "$1"} 2>/dev/null | grep -q '"unit-unidentified"'
+        return
+    done
+    return 1
+}
+
 case $release in
 0.[1-7].*) reasons="- This machine has release $release." ;;
 0.8.*) reasons=$([ ! -r "$config/server.ini" ] || check_server "${3:-}"; level=; check_agent) ;;
@@ -80,6 +89,16 @@ case $release in
 This release of weft cannot be installed yet:
 - A gateway of this machine has proxy_protocol, which is now taken only from listed peers.
 List its load balancer in defaultConfig.gatewayTopology.trustedProxies of the MeshConfig first.
+END
+    exit 1
+} ;;
+esac
+case $release in
+0.8.*) ! lacks_units "${3:-}" || {
+    cat <<END
+This release of weft cannot be installed yet:
+- weft status has the problem unit-unidentified. Calls that may be those of such a unit are now refused.
+Replace "unit" by "run_as" in services.d first.
 END
     exit 1
 } ;;

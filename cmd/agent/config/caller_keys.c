@@ -160,6 +160,29 @@ static bool find_unit(struct arena *a, struct str *unit)
     return owner_has_unit(*unit);
 }
 
+static void read_unit(struct str file, const struct settings_section *at, struct arena *a,
+                      struct findings *f, struct caller_key *k)
+{
+    const struct str written = k->unit;
+    const char *why = owner_why_no_units();
+
+    k->is_unit_unknown = why != NULL;
+    if (!has_kind(written))
+        k->unit = arena_printf(a, "%.*s.service", STR_ARG(written));
+    if (!is_unit_name(k->unit))
+        settings_report(f, file, at, "unit", FIND_VALUE,
+                        "service %.*s: \"%.*s\" is not the name of a unit", STR_ARG(at->name),
+                        STR_ARG(written));
+    else if (!find_unit(a, &k->unit))
+        settings_report(f, file, at, "unit", FIND_REFERENCE,
+                        "service %.*s: this host has no unit %.*s", STR_ARG(at->name),
+                        STR_ARG(k->unit));
+    else if (why)
+        settings_report(f, file, at, "unit", FIND_REFERENCE,
+                        "service %.*s: the calls of %.*s cannot be identified, because %s",
+                        STR_ARG(at->name), STR_ARG(k->unit), why);
+}
+
 /* ---- containers ---- */
 
 /* It begins with a letter, so that a mistyped address is no name. */
@@ -258,18 +281,8 @@ void caller_key_read(const struct caller_values *w, struct str file,
                              ? STR("try again when the user directory answers, or write the number")
                              : STR("for a unit with DynamicUser, write unit in place of run_as");
     }
-    if (w->unit.n) {
-        if (!has_kind(w->unit))
-            out->unit = arena_printf(a, "%.*s.service", STR_ARG(w->unit));
-        if (!is_unit_name(out->unit))
-            settings_report(f, file, at, "unit", FIND_VALUE,
-                            "service %.*s: \"%.*s\" is not the name of a unit", STR_ARG(at->name),
-                            STR_ARG(w->unit));
-        else if (!find_unit(a, &out->unit))
-            settings_report(f, file, at, "unit", FIND_REFERENCE,
-                            "service %.*s: this host has no unit %.*s", STR_ARG(at->name),
-                            STR_ARG(out->unit));
-    }
+    if (w->unit.n)
+        read_unit(file, at, a, f, out);
     if (w->containers.n)
         caller_read_containers(w->containers, 0, a, out);
     out->is_set = w->run_as.n || w->unit.n || w->containers.n;

@@ -4,8 +4,8 @@
  * Flow:      services.c reads the values and has them resolved here. proxy/worker/owner.h finds the
  *            service of each connection.
  * Errors:    findings with file and line. FIND_REFERENCE means that the user or the unit was not
- *            found. A starting agent continues without it, so that a removed program does not keep
- *            the whole host out of the mesh.
+ *            found, or that the host does not tell units. A starting agent continues, so that a
+ *            removed program does not keep the whole host out of the mesh.
  * Threads:   the control thread.
  */
 #pragma once

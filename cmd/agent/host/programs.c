@@ -9,7 +9,6 @@
 #include "mesh/compile/compile.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/account.h"
-#include "mesh/os/file.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/snapshot.h"
@@ -61,6 +60,7 @@ static void load(struct programs *p)
         struct program x = {.port = (uint16_t)read_number(n, "port", UINT16_MAX),
                             .user = read_number(n, "user", USER_MAX),
                             .worker = read_number(n, "worker", USER_MAX),
+                            .behind = read_number(n, "behind", USER_MAX),
                             .has_listened = node_is_true(n, "listened")};
 
         str_fit(x.unit, sizeof(x.unit), node_text(n, "unit"));
@@ -85,6 +85,7 @@ static bool save(struct programs *p)
         json_uint(&w, "port", p->items[i].port);
         json_uint(&w, "user", p->items[i].user);
         json_uint(&w, "worker", p->items[i].worker);
+        json_uint(&w, "behind", p->items[i].behind);
         json_flag(&w, "listened", p->items[i].has_listened);
         json_cstr(&w, "unit", p->items[i].unit);
         json_end(&w);
@@ -112,18 +113,12 @@ static bool read_accounts(struct programs *p)
 {
     const int64_t version = version_of("/etc/passwd") + version_of(ACCOUNT_SETTINGS);
     struct account_ids all;
-    struct err absent; /* the defaults apply */
-    struct buf settings;
     uint32_t first;
 
     if (version == p->accounts_version)
         return false;
     p->accounts_version = version;
-    buf_init(&settings, LIMIT_API_BODY_BYTES);
-    if (file_read(ACCOUNT_SETTINGS, &settings, &absent))
-        buf_clear(&settings);
-    first = account_first_person(buf_str(&settings));
-    buf_done(&settings);
+    first = account_read_first_person();
     proxy_people(p->agent->proxy)->first_id = first;
     all = account_local_uids();
     mem_free(p->system.items);
@@ -151,6 +146,7 @@ size_t programs_add_users(const struct programs *p, uint32_t *users, size_t coun
     for (size_t i = 0; i < p->count; i++) {
         add_user(&list, room, p->items[i].user);
         add_user(&list, room, p->items[i].worker);
+        add_user(&list, room, p->items[i].behind);
     }
     for (size_t i = 0; i < p->system.count; i++)
         add_user(&list, room, p->system.items[i]);

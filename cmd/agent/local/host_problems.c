@@ -98,7 +98,8 @@ static void check_callers(const struct agent_parts *a, struct problems *p)
         check_user(s, p);
         if (why)
             problems_add(p, PROBLEM_UNIT_UNIDENTIFIED,
-                         "%.*s calls without the identity of service %.*s/%.*s, because %s",
+                         "the mesh refuses all calls that may be those of %.*s, the unit of "
+                         "service %.*s/%.*s, because %s",
                          STR_ARG(s->calls.unit), STR_ARG(s->ns), STR_ARG(s->name), why);
     }
 }

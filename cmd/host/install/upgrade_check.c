@@ -8,6 +8,7 @@
 #include "cmd/cli/screen.h"
 #include "cmd/host/install/before_upgrade.h"
 #include "cmd/host/install/upgrade_documents.h"
+#include "cmd/host/install/upgrade_people.h"
 #include "cmd/host/install/upgrade_steps.h"
 #include "mesh/base/version.h"
 
@@ -25,7 +26,7 @@ struct check {
 /* ---- the facts ---- */
 
 /* What only an agent is asked for. The last is gathered from the listeners. */
-static const char *const agent_lists[] = {"agent", "listeners", "clusters", "extensions"};
+static const char *const agent_lists[] = {"agent", "people", "listeners", "clusters", "extensions"};
 
 static void add_single(struct check *c, const char *list, struct node *item)
 {
@@ -146,6 +147,7 @@ static int read_agent(struct check *c)
     if (call_send(&c->call, "GET", STR("/config_dump"), "application/json", NULL, STR_NONE, &err))
         return command_failed(&err);
     add_configuration(c, c->call.root);
+    node_set(c->facts, STR("people"), upgrade_people_list(c->facts, &c->call.arena));
     return -1;
 }
 
@@ -351,7 +353,8 @@ const struct command upgrade_check_command = {
     "Run the new program before you install it. It asks the running server for its release, "
     "documents, services and hosts, and changes nothing. On a host without a server, it lists only "
     "what concerns that host. The exit code is 1 if a step applies by which calls can fail, or if "
-    "the package and weft install would refuse to upgrade this machine.\n\n"
+    "the package and weft install would refuse to upgrade this machine. A step that is printed as "
+    "a question does not count, because weft cannot see the answer.\n\n"
     "  ./weft upgrade check",
     flags,
     COUNT(flags),

@@ -74,6 +74,20 @@ def test_the_script_refuses_only_with_a_reason(tmp_path, release, files, answer,
             assert done.stdout == ""
 
 
+@pytest.mark.parametrize(
+    "key,code,status", [("unit", "unit-unidentified", 1), ("unit", "other", 0), ("run_as", "unit-unidentified", 0)]
+)
+def test_the_script_refuses_a_host_that_cannot_identify_its_units(tmp_path, key, code, status):
+    (tmp_path / "services.d").mkdir()
+    (tmp_path / "services.d/web.ini").write_text(f"[service web]\n{key} = web\n")
+    weft = tmp_path / "weft"
+    weft.write_text(f"#!/bin/sh\necho '{json.dumps({'problemCodes': [code]})}'\n")
+    weft.chmod(0o755)
+    env = {"PATH": "/usr/bin:/bin", "WEFT_CONFIG_DIR": str(tmp_path), "WEFT_STATE_DIR": str(tmp_path)}
+    done = subprocess.run(["sh", "-e", SCRIPT, weft, "0.8.0"], env=env, capture_output=True, text=True)
+    assert (done.returncode, 'Replace "unit"' in done.stdout) == (status, bool(status))
+
+
 def test_a_gateway_with_the_proxy_protocol_is_refused_until_its_balancer_is_listed(monkeypatch):
     new = binary()
     monkeypatch.setenv("WEFT_BIN", program_of(LAST))
@@ -144,6 +158,13 @@ def test_upgrade_check_names_what_a_step_may_concern(monkeypatch):
         for said in check(control), check(web.settle()):
             assert "A Lua script can fail? Check TrafficExtension default/a." in said
             assert "from a host that has a service? Check web." in said
+        listen = (
+            "import socket, sys; s = socket.create_server(('127.0.0.1', 3000)); print(flush=True); sys.stdin.read()"
+        )
+        argv = ["ip", "netns", "exec", web.ns, "setpriv", "--reuid=52011", "/usr/bin/python3", "-c", listen]
+        with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd="/") as application:
+            application.stdout.readline()
+            assert "Check web, user 52011." in check(web)
         assert "by their identity (AuthorizationPolicy default/a)." in check(control)
         assert "Calls can fail" not in check(bare.settle())
 

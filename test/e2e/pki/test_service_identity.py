@@ -320,6 +320,60 @@ def test_the_workers_of_a_program_of_root_call_as_its_service(lone):
         assert [calls_as(lone, user) for user in (HELPER, PERSON, PROGRAM)] == ["lone", "host", "host"]
 
 
+def test_a_policy_that_refuses_the_service_refuses_its_people_too(clean, lone):
+    service = {"principals": ["cluster.local/ns/default/sa/lone"]}
+    send = ["sh", "-c", "echo hello | timeout 10 curl -s -m 1 telnet://echo:9002"]
+    for action, source, status in [
+        ("DENY", service, "403"),
+        ("DENY", {"serviceAccounts": ["default/lone"]}, "403"),
+        ("ALLOW", {"notPrincipals": ["*/sa/lone"]}, "403"),
+        ("ALLOW", service, "403"),
+        ("DENY", {"notPrincipals": ["*/sa/lone"]}, "403"),
+        ("DENY", {"principals": ["*/sa/orders"]}, "200"),
+    ]:
+        head = {"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy", "metadata": {"name": "a"}}
+        clean.apply(json.dumps({**head, "spec": {"action": action, "rules": [{"from": [{"source": source}]}]}}))
+        got = curl(lone, PERSON, "http://vault:8080/", "-o", "/dev/null", "-w", "%{http_code}")
+        assert got == status, (action, source)
+        assert ("hello" in run(lone, PERSON, *send).communicate()[0]) == (status == "200"), (action, source)
+
+
+@pytest.mark.parametrize("user,address", [(52021, "('127.0.0.1', 3000)"), (52022, "'\\0application'")])
+def test_an_application_behind_the_program_calls_as_its_service(m, lone, user, address):
+    """It must have a unit, and a connection of the program."""
+
+    @contextlib.contextmanager
+    def connection(client):
+        family = "socket.AF_INET" if address.startswith("(") else "socket.AF_UNIX"
+        begin = f"import socket, sys; s = socket.socket({family}); s.setsockopt(1, socket.SO_REUSEADDR, 1)"
+        serve = f"s.bind({address}); s.listen(); print(flush=True); c = s.accept()"
+        with contextlib.ExitStack() as stack:
+            for account, steps in (user, serve), (client, f"s.connect({address})"):
+                script = f"{begin}; {steps}; print(flush=True); sys.stdin.read()"
+                process = stack.enter_context(
+                    run(lone, account, "/usr/bin/python3", "-c", script, stdin=subprocess.PIPE)
+                )
+                assert process.stdout.readline() == "\n"
+            yield
+
+    def is_named(**more):
+        assert calls_as(lone, user, **more) == "host"
+        place = f" in {unit.name}" if more else ""
+        return f"user {user}{place} calls as the host" in str(lone.status()["notes"])
+
+    unit = m["shop"].unit
+    with program(lone, 0, SYSTEM) as process:
+        assert lone.run("bash", "-c", f"echo >/dev/tcp/{lone.ip4}/8000").returncode == 0
+        assert process.stdout.readline() == "accepted\n"
+        with connection(0):
+            wait_until("status names its unit", lambda: is_named(unit=unit))
+        with connection(SYSTEM):
+            wait_until("status names it", is_named)
+            wait_until("it is the service", lambda: calls_as(lone, user, unit=unit) == "lone")
+    assert [calls_as(lone, account) for account in (user, PERSON)] == ["lone", "host"]
+    assert f"user {user}" not in str(lone.status()["notes"])
+
+
 def test_a_person_who_leaves_at_once_is_not_the_service(m, lone):
     def count(account):
         principal = f"spiffe://cluster.local/ns/default/sa/{account}"

@@ -25,7 +25,7 @@ def check_facts(said, capture, problems):
     "release,options,capture,problems",
     [
         pytest.param("bullseye", "", "iptables", [], id="Debian 11"),
-        pytest.param("bullseye", CGROUP_V1, "iptables", ["unit-unidentified"], id="Debian 11 with cgroup v1"),
+        pytest.param("bullseye", CGROUP_V1, "iptables", [], id="Debian 11 with cgroup v1"),
         pytest.param("bookworm", "", "nftables", [], id="Debian 12"),
         pytest.param("trixie", "", "nftables", [], id="Debian 13"),
     ],

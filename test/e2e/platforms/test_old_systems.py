@@ -67,12 +67,15 @@ def test_checks_by_programs_need_no_pidfd(m):
     "name,mount,why",
     [("v1", "true", "no control groups of version 2"), ("v2", "mount -t cgroup2 none /sys/fs/cgroup", "Linux 5.8")],
 )
-def test_a_unit_that_cannot_be_identified_is_served_and_reported(m, name, mount, why):
+def test_a_unit_that_cannot_be_identified_is_served_and_its_calls_are_refused(m, name, mount, why):
     h = m.host(name).service(name, 8080, protocol="http", unit="dbus").app("app", 8080, APP, NAME=name)
     h.as_service = shell(mount)
     h.join(start=False).start_agent(env=m.old_kernel)
     m.wait_service(m["shop"], f"http://{name}:8080/")
     assert h.status()["problemCodes"] == ["unit-unidentified"] and why in h.status()["problems"][0]
+    assert h.http(f"http://{name}:8080/").status != 200
+    refused = h.weft("agent", "reload")
+    assert refused.returncode != 0 and why in refused.stderr
     assert why in doctor(h, h.as_service, m.old_kernel)["units"]["text"]
     assert (doctor(h, h.as_service)["units"]["severity"] == "ok") == (name == "v2")
 

@@ -11,7 +11,8 @@ TEST(labels_survive_encoding_and_decoding)
                                      .version = STR("v\xc3\xbc"),
                                      .canonical_service = STR("s"),
                                      .canonical_revision = STR("r"),
-                                     .network = STR("south")};
+                                     .network = STR("south"),
+                                     .host_service = STR("spiffe://a/ns/b/sa/c")};
     struct peer_labels heard;
     struct str message;
     struct arena a;
@@ -27,6 +28,7 @@ TEST(labels_survive_encoding_and_decoding)
     CHECK_STR(heard.canonical_service, "s");
     CHECK_STR(heard.canonical_revision, "r");
     CHECK_STR(heard.network, "south");
+    CHECK_STR(heard.host_service, "spiffe://a/ns/b/sa/c");
     CHECK(peer_labels_parse(STR("\0\0"), &heard));
     CHECK_INT(heard.workload.n, 0);
     arena_done(&a);
@@ -36,8 +38,8 @@ TEST(unknown_fields_are_skipped)
 {
     struct peer_labels l;
 
-    /* 1: "x", 7: a line end, 8: 1 */
-    CHECK(peer_labels_parse(STR("\0\x08\x0a\x01x\x3a\x01\n\x40\x01"), &l));
+    /* 1: "x", 9: a line end, 8: 1 */
+    CHECK(peer_labels_parse(STR("\0\x08\x0a\x01x\x4a\x01\n\x40\x01"), &l));
     CHECK_STR(l.workload, "x");
 }
 

@@ -136,7 +136,7 @@ TEST(every_condition_names_lists_kinds_and_fields_that_exist)
             terms = str_trim(terms);
             CHECK(str_next(&terms, ' ', &list));
             CHECK(str_has_word(STR("status documents unsafe services endpoints hosts tokens "
-                                   "operators machine agent listeners clusters extensions"),
+                                   "operators machine agent people listeners clusters extensions"),
                                list));
             if (str_eq(list, STR("documents")))
                 check_fields(terms, &a);
