@@ -125,6 +125,7 @@ struct stream_info {
     unsigned status;                                  /* what the client got */
     struct str trace_id, span_id; /* in hexadecimal digits; empty: it is not traced */
     bool is_grpc;
+    bool has_own_tls;             /* a connection that is relayed, and has begun with TLS */
     int grpc_status;              /* as sent to the client; -1: none yet */
     int64_t sent_ms, answered_ms; /* the last attempt: request head sent, response head received */
     int64_t replied_ms;           /* the response head went to the client */

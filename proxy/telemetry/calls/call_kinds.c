@@ -34,6 +34,7 @@ uint64_t call_kinds_hash(const struct record *r, struct str authority, const str
     uint64_t hash = xxh64(record_text(r, RECORD_METHOD), xxh64(authority, hash_edge(r, to)));
     struct str rest = record_text(r, RECORD_PATH), segment;
 
+    hash += r->has_own_tls;
     if (r->is_inbound) /* a caller that stays with plaintext after DISABLE makes a new kind */
         hash = hash_ip(&r->caller, hash + r->was_mtls_disabled + 2ull * r->is_direct);
     if (r->is_inbound && r->is_mutual)

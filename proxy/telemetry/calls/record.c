@@ -163,6 +163,7 @@ static void put_numbers(struct record *r, const struct stream_info *s)
     r->has_failed = has_failed(s);
     r->was_mtls_disabled = is_inbound && c->listener && c->listener->mtls == MTLS_DISABLE;
     r->is_direct = c->is_direct;
+    r->has_own_tls = s->has_own_tls;
     r->is_gateway = c->kind == LISTENER_GATEWAY;
 }
 
@@ -342,6 +343,7 @@ void record_print_kind(const struct record *r, bool with_path, struct json_write
     json_flag(w, "mtlsDisabled", r->was_mtls_disabled);
     json_flag(w, "mutual", r->is_inbound && r->is_mutual); /* "caller" is then its identity */
     json_flag(w, "direct", r->is_direct);
+    json_flag(w, "ownTls", r->has_own_tls);
     print_text(w, "authority", record_text(r, RECORD_SERVICE));
     if (record_text(r, RECORD_ROUTE).n)
         print_text(w, "service", record_text(r, RECORD_ROUTE));

@@ -49,6 +49,7 @@ struct record {
     bool was_mtls_disabled; /* at the inbound port, when the connection began */
     bool is_direct;         /* as in struct connection_info */
     bool is_gateway;
+    bool has_own_tls;
     uint16_t ends[RECORD_TEXTS]; /* where each text ends; it begins where the one before it does */
     char text[RECORD_TEXT_MAX];
 };

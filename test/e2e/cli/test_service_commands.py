@@ -137,6 +137,33 @@ def test_a_dry_run_finds_a_connection_that_has_never_ended():
         assert pool.alive()
 
 
+def test_a_dry_run_of_a_rate_limit_finds_the_connections_with_their_own_tls():
+    limit = "apiVersion: weft/v1\nkind: RateLimit\nmetadata: {name: all}\nspec: {limits: [{name: a, requests: 9, interval: 1s}]}\n"
+    send = "import socket, sys; s = socket.create_connection((sys.argv[1], int(sys.argv[2]))); s.sendall(bytes.fromhex(sys.argv[3])); assert s.recv(1)"
+    hello, other = "16030100050100000100", "0000000804d2162f"
+    with Mesh() as m:
+        m.server()
+        db = m.host("db").service("own", 8443).service("declared", 8444, protocol="tcp").service("plain", 8445)
+        calls = {"own": (8443, hello), "declared": (8444, hello), "plain": (8445, other)}
+        for name, (port, _) in calls.items():
+            db.app(name, port, APP, MODE="echo")
+        db.join()
+        shop = m.host("shop").join()
+
+        def served():
+            return [
+                name
+                for name, call in calls.items()
+                if shop.run(PYTHON, "-c", send, name, *map(str, call)).returncode == 0
+            ]
+
+        wait_until("all are served", lambda: served() == list(calls))
+        said = m.control.weft("apply", "-f", "-", "--dry-run", text=limit).stdout
+        assert "1 affected" in said and "8443" in said and "set protocol = tls" in " ".join(said.split()), said
+        m.apply(limit)
+        assert served() == ["declared", "plain"]
+
+
 def test_the_line_in_a_refusal_lets_the_caller_in_and_remove_takes_it_away(m):
     c = m.control
     m.apply(POLICY % ("closed", OF_ORDERS))
