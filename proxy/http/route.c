@@ -3,8 +3,11 @@
 #include "mesh/base/ascii.h"
 #include "mesh/base/text.h"
 #include "mesh/base/uninitialized.h"
+#include "proxy/auth/variants.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/wire/grpc_status.h"
+
+#define ALL_PPM 1000000u
 
 /* ---- HTTP ---- */
 
@@ -19,6 +22,8 @@ struct matching {
     const struct http_head *h;
     const struct stream_info *s; /* NULL: nothing is known of who calls */
     struct joined *joined;       /* each is made once, however many routes ask for it */
+    const struct variant *paths; /* likewise, if `has_paths` */
+    bool has_paths;
 };
 
 static struct str join(struct matching *q, struct str name)
@@ -87,21 +92,44 @@ static bool takes_method(const struct route_match *m, const struct http_head *h)
            (m->method.kind == MATCH_EXACT && str_eq(m->method.text, h->method));
 }
 
+bool route_refuses(const struct route *r)
+{
+    const struct route_fault *f = r->fault && r->fault->abort_ppm >= ALL_PPM ? r->fault : NULL;
+
+    if (f && f->grpc_status >= 0)
+        return f->grpc_status == GRPC_PERMISSION_DENIED || f->grpc_status == GRPC_UNAUTHENTICATED;
+    return (f && f->abort_status / 100 == 4) || (r->action == ROUTE_DIRECT_RESPONSE && r->answer.status / 100 == 4);
+}
+
+static enum match_result match_path(const struct route *route, struct matching *q)
+{
+    const struct route_match *m = &route->match;
+    const struct str path = http_path_only(q->h->path);
+    enum match_result r = match_string(&m->path, path, m->path_nocase);
+
+    if (r != MATCH_NO || !q->s || !route_refuses(route))
+        return r;
+    if (!q->has_paths)
+        q->paths = variants_of(q->s, &(struct attribute_ref){.id = ATTRIBUTE_REQUEST_URL_PATH}, path);
+    q->has_paths = true;
+    for (const struct variant *v = q->paths; v && r == MATCH_NO; v = v->next)
+        r = match_string(&m->path, v->text, m->path_nocase);
+    return r;
+}
+
 static enum match_result match_parts(const struct route_match *m, const struct http_head *h)
 {
     const struct {
         const struct match_string *want;
         struct str have;
-        bool nocase;
     } parts[] = {
-        {&m->method,    h->method,               false         },
-        {&m->scheme,    h->scheme,               false         },
-        {&m->authority, h->authority,            false         },
-        {&m->path,      http_path_only(h->path), m->path_nocase},
+        {&m->method,    h->method   },
+        {&m->scheme,    h->scheme   },
+        {&m->authority, h->authority},
     };
 
     for (size_t i = 0; i < COUNT(parts); i++) {
-        enum match_result r = match_string(parts[i].want, parts[i].have, parts[i].nocase);
+        enum match_result r = match_string(parts[i].want, parts[i].have, false);
 
         if (r != MATCH_YES)
             return r;
@@ -109,11 +137,14 @@ static enum match_result match_parts(const struct route_match *m, const struct h
     return MATCH_YES;
 }
 
-static enum match_result match_route(const struct route_match *m, struct matching *q)
+static enum match_result match_route(const struct route *route, struct matching *q)
 {
+    const struct route_match *m = &route->match;
     const struct http_head *h = q->h;
     enum match_result r = takes_method(m, h) ? match_parts(m, h) : MATCH_NO;
 
+    if (r == MATCH_YES)
+        r = match_path(route, q);
     for (size_t i = 0; r == MATCH_YES && i < m->header_count; i++)
         r = match_header(&m->headers[i], q);
     for (size_t i = 0; r == MATCH_YES && i < m->query_count; i++) {
@@ -132,7 +163,7 @@ enum match_result route_find(const struct vhost *v, const struct http_head *h,
     struct matching q = {.h = h, .s = s};
 
     for (size_t i = 0; i < v->route_count && r == MATCH_NO; i++) {
-        r = match_route(&v->routes[i].match, &q);
+        r = match_route(&v->routes[i], &q);
         if (r == MATCH_YES)
             *out = &v->routes[i];
     }

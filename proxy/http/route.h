@@ -10,6 +10,8 @@
 #include "proxy/telemetry/stream_info.h"
 #include "proxy/wire/http.h"
 
+/* Does the route refuse its clients? It then takes all spellings of its path (proxy/auth/variants.h). */
+bool route_refuses(const struct route *r);
 /* First match wins. MATCH_FAILED: a regular expression reached its limit, the request must be refused. `s` has the claims of the
  * caller's token; NULL: it has none. */
 enum match_result route_find(const struct vhost *v, const struct http_head *h, const struct stream_info *s, const struct route **out);

@@ -1,8 +1,11 @@
 /* Route tables as RouteConfigurations. */
 #include "proxy/xds/envoy/parts.h"
 
+#include <ctype.h>
+
 #include "mesh/base/limits.h"
 #include "mesh/snapshot/retry_word.h"
+#include "proxy/http/route.h"
 #include "proxy/http/unsent.h"
 
 /* Envoy picks blindly until it finds an endpoint that it has not tried. */
@@ -11,6 +14,9 @@
  * If exceeded: Envoy does not get them all, and `weft status` says so. */
 #define EDITS_MAX          1000u
 #define TRIES_PER_PRIORITY 2u
+/* Limit (Servers): Bytes in the path of a route that refuses, at an Envoy.
+ * If exceeded: The route takes all other spellings that begin with so many of them. */
+#define SPELT_BYTES_MAX 512u
 
 /* ---- matches ---- */
 
@@ -382,6 +388,67 @@ static bool is_http1_at_gateways(const struct translator *t, struct str cluster)
     return c && c->is_http1_at_gateways;
 }
 
+#define SLASHES    "(?:[/\\\\]|%2[fF]|%5[cC])+"
+#define PARAMETERS "(?:(?:;|%3[bB])[^/]*)?"
+#define DETOUR     "(?:.*" SLASHES "(?:\\.|%2[eE]){1,2})?" /* ends with a segment "." or ".." */
+
+/* Only the beginning of the path can be spelt in other ways. */
+static struct str spell_regex(struct arena *a, struct str regex)
+{
+    const struct str flags = str_starts(regex, STR("(?i)")) ? STR("(?i)") : STR("");
+
+    regex = str_sub(regex, flags.n, regex.n);
+    regex = str_sub(regex, str_starts(regex, STR("^/")), regex.n);
+    if (str_contains(regex, "\\Q")) /* the quotation may take a closing parenthesis */
+        return arena_printf(a, "%.*s%.*s", STR_ARG(flags), STR_ARG(regex));
+    if (regex.n > 1 && regex.p[0] == '/' && !str_has(STR("?*+{"), regex.p[1]) &&
+        !str_has(regex, '|'))
+        return arena_printf(a, "%.*s%s%.*s", STR_ARG(flags), DETOUR SLASHES,
+                            STR_ARG(str_sub(regex, 1, regex.n)));
+    return arena_printf(a, "%.*s%s(?:%.*s)", STR_ARG(flags), DETOUR "(?:" SLASHES ")?",
+                        STR_ARG(regex));
+}
+
+/* Return a regular expression for the spellings of a path. */
+static struct str spell_path(struct arena *a, const struct match_string *path)
+{
+    struct str regex;
+    struct buf b;
+
+    if (path->kind == MATCH_REGEX)
+        return spell_regex(a, path->text);
+    buf_init(&b, SIZE_MAX / 2);
+    buf_adds(&b, "(?i)" DETOUR);
+    for (size_t i = 0; i < MIN(path->text.n, (size_t)SPELT_BYTES_MAX); i++) {
+        const uint8_t c = (uint8_t)path->text.p[i];
+
+        if (c == '/')
+            buf_adds(&b, i > 0 ? PARAMETERS SLASHES : "(?:/;[^/]*)?" SLASHES);
+        else if (isalnum(c))
+            buf_addc(&b, (char)c);
+        else
+            buf_printf(&b, "(?:\\x%02x|%%%02x)", c, c);
+    }
+    buf_adds(&b, path->kind == MATCH_PREFIX || path->text.n > SPELT_BYTES_MAX ? ".*" : PARAMETERS);
+    regex = arena_str(a, buf_str(&b));
+    buf_done(&b);
+    return regex;
+}
+
+/* Envoy chooses the route before a script could list the spellings of the path. */
+static void add_spellings(struct translator *t, struct msg vhost, const struct vhost *v,
+                          const struct route *r)
+{
+    struct route wider = *r;
+
+    if (!route_refuses(r) || r->match.path.text.n <= 1)
+        return;
+    wider.match.path =
+        (struct match_string){.kind = MATCH_REGEX, .text = spell_path(vhost.arena, &r->match.path)};
+    wider.match.path_nocase = false;
+    fill_route(t, msg_at(vhost, "routes[]"), v, &wider);
+}
+
 /* A gateway calls a port without a protocol by HTTP/1.1, except for gRPC, which thus has a route of
  * its own. */
 static void add_route(struct translator *t, struct msg vhost, const struct vhost *v,
@@ -406,6 +473,7 @@ static void add_route(struct translator *t, struct msg vhost, const struct vhost
     }
     fill_route(t, msg_at(vhost, "routes[]"), v, r);
     t->prefers_http1 = false;
+    add_spellings(t, vhost, v, r);
 }
 
 /* Envoy rejects a table that has a domain twice. `taken` has the domains of earlier virtual hosts.
