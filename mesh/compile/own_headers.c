@@ -31,6 +31,7 @@ void compile_trusted_proxies(const struct mesh_config *m, struct listener *l)
         return;
     l->trusted_proxies = ARENA_ARRAY(&l->part.arena, t->trusted_blocks_count, struct pattern);
     l->trusted_proxy_count = t->trusted_blocks_count;
+    l->trusted_hops = t->trusted_proxies;
     for (size_t i = 0; i < t->trusted_blocks_count; i++) {
         if (cidr_parse(t->trusted_blocks[i], &l->trusted_proxies[i].subnet))
             l->trusted_proxies[i].kind = PATTERN_SUBNET;

@@ -90,6 +90,17 @@ struct addr edge_forwarded_client(const struct listener *l, struct str list, uns
     return client;
 }
 
+struct addr edge_client_of_service(const struct listener *l, struct str list)
+{
+    const struct addr peer = edge_forwarded_client(l, list, 1);
+    struct addr client = {0};
+
+    (void)take_last(&list); /* the peer */
+    if (peer.family && edge_lists_proxy(l, &peer))
+        client = edge_forwarded_client(l, list, l->trusted_hops);
+    return client.family ? client : peer;
+}
+
 static bool has_other_separator(struct str name)
 {
     return str_has(name, '_') || str_has(name, '.');

@@ -48,6 +48,9 @@ static inline bool edge_takes_header_from(const struct listener *l, const struct
  * `hops`-th from the end, or with 0 the last that is not a listed proxy. */
 struct addr edge_forwarded_client(const struct listener *l, struct str list, unsigned hops);
 
+/* The same at a service. The last entry is the peer of the caller, which may be a listed proxy. */
+struct addr edge_client_of_service(const struct listener *l, struct str list);
+
 /* Those that common frameworks read, besides x-forwarded-*. An empty name ends the list. */
 extern const struct str edge_forwarding_headers[];
 

@@ -102,11 +102,16 @@ static bool get_scheme(const struct http_head *h, struct str *scheme)
 }
 
 /* Take the client's address from x-forwarded-for, which a trusted proxy has written. */
-static void set_remote(struct exchange *x, const struct http_head *h, unsigned hops)
+static void set_remote(struct exchange *x, const struct http_head *h)
 {
-    if (http_count(h, STR("x-forwarded-for")) > 0)
-        x->info.remote = edge_forwarded_client(
-            x->info.listener, http_list(h, STR("x-forwarded-for"), false, &x->arena), hops);
+    const struct listener *l = x->info.listener;
+    struct str list;
+
+    if (http_count(h, STR("x-forwarded-for")) == 0)
+        return;
+    list = http_list(h, STR("x-forwarded-for"), false, &x->arena);
+    x->info.remote = l->kind == LISTENER_GATEWAY ? edge_forwarded_client(l, list, l->trusted_hops)
+                                                 : edge_client_of_service(l, list);
 }
 
 static bool names_client(const struct http_head *h)
@@ -155,7 +160,7 @@ static void judge_named_client(struct exchange *x, struct http_head *h)
     char ip[ADDR_TEXT_MAX];
 
     if (c->kind == LISTENER_INBOUND && may_name_client(x)) {
-        set_remote(x, h, 1);
+        set_remote(x, h);
     } else if (c->kind == LISTENER_INBOUND) {
         http_remove_alike(h, STR(EXTERNAL_ADDRESS));
     } else if (edge_is_gateway(s, snapshot_caller_identity(s, x->info.listener))) {
@@ -177,7 +182,7 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
     struct str value;
 
     if (at_edge && is_believed)
-        set_remote(x, h, x->info.listener->trusted_hops);
+        set_remote(x, h);
     else if (!at_edge && names_client(h))
         judge_named_client(x, h);
     if (!is_believed || !get_scheme(h, &value))

@@ -40,9 +40,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         abort();
     for (unsigned hops = 0; hops < 3; hops++) {
         struct pattern all_ipv4 = {.subnet.base.family = 4};
-        const struct listener behind = {.trusted_proxies = &all_ipv4, .trusted_proxy_count = 1};
+        const struct listener behind = {
+            .trusted_proxies = &all_ipv4, .trusted_proxy_count = 1, .trusted_hops = hops};
 
         (void)edge_forwarded_client(&behind, (struct str){(const char *)data, size}, hops);
+        (void)edge_client_of_service(&behind, (struct str){(const char *)data, size});
     }
     arena_init(&a);
     if (!http1_parse_head((const char *)data, size, true, &a, &h, &status)) {

@@ -323,6 +323,7 @@ void envoy_listeners(struct translator *t)
             add_inbound_chains(t, m, l);
         else
             add_routing_chains(t, m, l);
-        envoy_add_proxy_chains(m, l);
+        if (l->kind == LISTENER_GATEWAY)
+            envoy_add_proxy_chains(m, l);
     }
 }

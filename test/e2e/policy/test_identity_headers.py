@@ -108,8 +108,10 @@ def test_the_address_of_a_client_is_what_trusted_proxies_say(m):
         assert ask(m, said)[0] == 403  # no proxy stands before the gateway
         trust(m, numTrustedProxies=1)
         status, headers = ask(m, said)
-        assert status == 403  # at the application the gateway's client is the last proxy
+        assert status == 200
         only_from(m, "web", m["outsider"].ip4 + "/32")
+        assert ask(m, said)[0] == 403  # the application's client is not the proxy either
+        only_from(m, "web", "192.0.2.0/24")
         status, headers = ask(m, said)
         assert status == 200 and dict(headers)["x-forwarded-proto"] == "https"
         assert dict(headers)["x-forwarded-for"].replace(" ", "") == f"203.0.113.9,192.0.2.7,{m['outsider'].ip4}"
