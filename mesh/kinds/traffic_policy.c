@@ -343,7 +343,7 @@ static const struct field client_tls_fields[] = {
      .meaning = "Names that the server's certificate may have. Without them, it must have "
                 "sni, or else the host of the HTTP request or of the service."},
     {"sni", FIELD_STRING, SCHEMA_AT(client_tls, sni), .editor = EDITOR_NO_MESH_SNI,
-     .meaning = "Server name to ask for; the host of the request or of the service when not given."},
+     .meaning = "Server name to ask for; when not given, the request's host if a document names it, or else the service's."},
     {"insecureSkipVerify", FIELD_BOOL, SCHEMA_HAS(client_tls, insecure_skip_verify),
      .editor = EDITOR_ONLY_PRIVATE, .meaning = "Do not check the server's certificate."},
     {"caCrl", FIELD_STRING, SCHEMA_AT(client_tls, ca_crl), .editor = EDITOR_NO_FILE,

@@ -109,6 +109,20 @@ static bool falls_back_to_tcp(const struct exchange *x)
            x->info.cluster->protocol == APP_SNIFF && x->route->document.n == 0;
 }
 
+/* Does no document name the host that the server gets? The client has then chosen it, and it must
+ * not decide which certificate is accepted. */
+static bool is_host_arbitrary(const struct exchange *x)
+{
+    const struct route_table *table = x->info.listener->http;
+    const struct origination *o = x->info.cluster->origination;
+    const struct str host = x->request.authority;
+
+    return table && o->names.n == 0 && !o->skip_verify &&
+           str_eq(host, x->down->in_head.authority) &&
+           route_table_find(table, host) == route_table_find(table, STR("*")) &&
+           !match_host(x->info.cluster->service_fqdn, http_host_name(host));
+}
+
 /* Ask for a connection to a->to. The state CONNECT checks the result. */
 static void dial(struct attempt *a, bool fresh)
 {
@@ -136,6 +150,8 @@ static void dial(struct attempt *a, bool fresh)
     }
     if (is_for_proxy(x))
         target.authority = upstream_service_host(target.cluster, target.authority);
+    else if (target.cluster->origination && is_host_arbitrary(x))
+        target.authority = target.cluster->service_fqdn;
     if (target.client_id || is_for_proxy(x))
         target.may_be_tcp = target.protocol == UPSTREAM_HTTP1 && falls_back_to_tcp(x);
     pick_observe(&a->to, &a->observed);

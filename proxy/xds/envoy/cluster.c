@@ -131,6 +131,30 @@ static void fill_http2(struct msg m, const struct cluster *c)
     }
 }
 
+static bool forwards_host(const struct route *r, const struct cluster *c)
+{
+    for (size_t i = 0; r->rewrite.authority.text.n == 0 && i < r->cluster_count; i++) {
+        if (str_eq(r->clusters[i].cluster, c->name) && r->clusters[i].authority.text.n == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Can a client choose the host of a request to the cluster, by a route for all hosts? */
+static bool gets_any_host(const struct snapshot *s, const struct cluster *c)
+{
+    for (size_t i = 0; !str_has(c->service_fqdn, '*') && i < s->listener_count; i++) {
+        const struct route_table *table = s->listeners[i]->http;
+        const struct vhost *v = table ? route_table_find(table, STR("*")) : NULL;
+
+        for (size_t k = 0; v && k < v->route_count; k++) {
+            if (forwards_host(&v->routes[k], c))
+                return true;
+        }
+    }
+    return false;
+}
+
 static void fill_http(const struct translator *t, struct msg m, const struct cluster *c)
 {
     struct msg versions = msg_at(m, c->http == CLUSTER_HTTP_SAME ? "use_downstream_protocol_config"
@@ -153,9 +177,12 @@ static void fill_http(const struct translator *t, struct msg m, const struct clu
                           MSG_PRESERVE_CASE_FORMATTER_CONFIG);
     }
     if (c->tls == CLUSTER_TLS_ORIGINATE && !c->origination->sni.n) {
+        const bool verifies_host = !c->origination->skip_verify && !c->origination->names.n;
+
+        if (verifies_host && gets_any_host(t->rules, c))
+            return;
         msg_bool(m, "upstream_http_protocol_options.auto_sni", true);
-        msg_bool(m, "upstream_http_protocol_options.auto_san_validation",
-                 !c->origination->skip_verify && !c->origination->names.n);
+        msg_bool(m, "upstream_http_protocol_options.auto_san_validation", verifies_host);
     }
 }
 

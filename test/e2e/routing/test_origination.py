@@ -118,6 +118,13 @@ def test_without_names_the_server_must_be_the_host_that_was_asked_for(m, clean, 
     assert ask(m, f"{{mode: SIMPLE, caCertificates: {folder}/good.pem}}", host="x.alt.test").json()["sni"] == "x.alt.test"
 
 
+def test_the_host_header_does_not_choose_the_name_that_is_accepted(m, clean, folder):
+    rules = documents(m, f"{{mode: SIMPLE, caCertificates: {folder}/good.pem}}", host="wrong.example.com")
+    m.apply(rules.replace("number: 80,", "number: 7000,").replace("protocol: HTTP, ", ""))
+    m.wait_service(m["client"], "http://wrong.example.com:7000/", good=lambda a: a.status == 503)
+    assert m["client"].http("http://wrong.example.com:7000/", headers={"Host": "x.alt.test"}).status == 503
+
+
 @pytest.mark.parametrize(
     "start",
     [
