@@ -305,6 +305,16 @@ static void check_binding(struct confine_review *r, struct str ref)
     }
 }
 
+void review_check_gateways(struct confine_review *r)
+{
+    const struct virtual_service *vs = r->object->spec;
+
+    for (size_t i = 0; i < vs->gateways_count; i++) {
+        if (!str_eq(vs->gateways[i], STR("mesh")))
+            check_binding(r, vs->gateways[i]);
+    }
+}
+
 static void check_bindings(struct confine_review *r, const struct str *refs, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
@@ -718,26 +728,39 @@ static void check_object(struct editor *e, const struct object *o, bool is_delet
     }
 }
 
+void editor_init(struct editor *e, const struct confinement *limits)
+{
+    const struct str root_namespace = str_from(limits->server->settings.root_namespace);
+
+    *e = (struct editor){.limits = limits, .domain = str_from(limits->server->settings.domain)};
+    e->sharing = (struct sharing_editor){.namespaces = limits->namespaces, .arena = &e->arena};
+    e->root =
+        (struct root_documents){limits->objects, limits->object_count, root_namespace, e->domain};
+    root_trust_list_hosts(&e->root, &e->arena, &e->trusted_hosts);
+    e->mesh = validate_index_find(limits->stored,
+                                  &(struct object_meta){.kind = kind_get(KIND_MESH_CONFIG),
+                                                        .ns = root_namespace,
+                                                        .name = STR(MESH_CONFIG_NAME)});
+}
+
+void editor_done(struct editor *e)
+{
+    multimap_done(&e->bound_hosts);
+    map_done(&e->trusted_hosts);
+    map_done(&e->names);
+    map_done(&e->shared_grants);
+    map_done(&e->foreign_addresses);
+    map_done(&e->gateways);
+    arena_done(&e->arena);
+}
+
 void confine_change(const struct confinement *limits, const struct object_list *objects,
                     size_t deletion_count, struct findings *f)
 {
-    struct editor e = {.limits = limits, .domain = str_from(limits->server->settings.domain)};
-    size_t written = objects->count - deletion_count;
+    const size_t written = objects->count - deletion_count;
+    struct editor e;
 
-    arena_init(&e.arena);
-    e.sharing = (struct sharing_editor){.namespaces = limits->namespaces, .arena = &e.arena};
-    map_init(&e.gateways);
-    map_init(&e.foreign_addresses);
-    map_init(&e.shared_grants);
-    map_init(&e.names);
-    e.root = (struct root_documents){limits->objects, limits->object_count,
-                                     str_from(limits->server->settings.root_namespace), e.domain};
-    root_trust_list_hosts(&e.root, &e.arena, &e.trusted_hosts);
-    e.mesh = validate_index_find(
-        limits->stored,
-        &(struct object_meta){.kind = kind_get(KIND_MESH_CONFIG),
-                              .ns = str_from(limits->server->settings.root_namespace),
-                              .name = STR(MESH_CONFIG_NAME)});
+    editor_init(&e, limits);
     for (size_t i = 0; i < written; i++) {
         struct object *o = objects->items[i];
 
@@ -746,13 +769,7 @@ void confine_change(const struct confinement *limits, const struct object_list *
     }
     for (size_t i = 0; i < objects->count; i++)
         check_object(&e, objects->items[i], i >= written, f);
-    multimap_done(&e.bound_hosts);
-    map_done(&e.trusted_hosts);
-    map_done(&e.names);
-    map_done(&e.shared_grants);
-    map_done(&e.foreign_addresses);
-    map_done(&e.gateways);
-    arena_done(&e.arena);
+    editor_done(&e);
 }
 
 void confine_providers(const struct validate_index *stored, const struct object_list *objects,

@@ -38,6 +38,11 @@ bool confine_is_locked(const struct object *stored);
  * in an editor's files. */
 void confine_change(const struct confinement *limits, const struct object_list *objects,
                     size_t deletion_count, struct findings *f);
+/* Record the teams that must keep to their part of a host, although the change takes a route of
+ * another namespace from it. Call it before any change is committed. `namespaces` is empty for one
+ * that no editor of some namespaces makes. */
+int confine_keep_shares(const struct confinement *limits, const struct object_list *objects,
+                        size_t deletion_count, struct err *err) MUST_USE;
 /* The one limit of an editor of all namespaces: an IdentityProvider could make it an
  * administrator. */
 void confine_providers(const struct validate_index *stored, const struct object_list *objects,

@@ -33,6 +33,7 @@ struct editor {
     struct map trusted_hosts; /* root_trust_list_hosts() */
     size_t comparisons;       /* of hosts with those of Gateways, so far */
     struct sharing_editor sharing;
+    bool exceeds_given; /* a match was refused with REQUESTS_NOT_GIVEN */
     /* Filled by confine_paths.c, when it is first needed. */
     bool has_bound_hosts;
     struct multimap bound_hosts; /* host in lower case -> the VirtualServices that name gateways */
@@ -50,6 +51,10 @@ struct confine_review {
 
 /* ---- confine.c ---- */
 
+void editor_init(struct editor *e, const struct confinement *limits);
+void editor_done(struct editor *e); /* also of one that is all zero */
+/* Check only the hosts of a VirtualService at its Gateways. */
+void review_check_gateways(struct confine_review *r);
 const struct object *editor_find_gateway(struct editor *e, struct str name); /* "NAMESPACE/NAME" */
 void review_check_trusted_hosts(const struct confine_review *r, const struct str *hosts,
                                 size_t count);
@@ -57,6 +62,7 @@ void review_check_trusted_hosts(const struct confine_review *r, const struct str
 /* ---- confine_routes.c ---- */
 
 void review_check_route(struct confine_review *r);
+void review_check_hostnames(const struct confine_review *r); /* a part of that */
 void review_check_namespace(const struct confine_review *r, bool is_deleted);
 
 /* ---- confine_paths.c ---- */
@@ -68,6 +74,11 @@ void review_check_paths(const struct confine_review *r, const struct object *gat
 /* Does nothing for REQUESTS_KEPT. */
 void review_refuse_requests(const struct confine_review *r, enum request_verdict verdict,
                             struct str host, struct str path);
+
+/* ---- confine_shares.c ---- */
+
+/* Has the editor had only a part of the host when a route of another namespace left it? */
+bool editor_has_only_part(struct editor *e, struct str host);
 
 /* ---- confine_fields.c ---- */
 

@@ -24,6 +24,7 @@ void review_refuse_requests(const struct confine_review *r, enum request_verdict
 {
     struct arena *a = &r->editor->arena;
 
+    r->editor->exceeds_given |= verdict == REQUESTS_NOT_GIVEN;
     if (verdict == REQUESTS_TOO_MANY)
         review_refuse(r, arena_printf(a, "the host %.*s", STR_ARG(host)),
                       "has too many matches to compare them with those of other namespaces");
@@ -177,7 +178,8 @@ void review_check_paths(const struct confine_review *r, const struct object *gat
     bool is_shared;
 
     index_bound_hosts(e);
-    is_shared = find_documents(&h, h.host, false, &h.others) || hides_wildcard(&h);
+    is_shared = find_documents(&h, h.host, false, &h.others) || hides_wildcard(&h) ||
+                editor_has_only_part(e, h.host);
     if (is_shared)
         (void)find_documents(&h, h.host, true, &h.given); /* without any, nothing is given */
     if (is_shared || e->sharing.comparisons > REQUEST_COMPARISONS_MAX) {

@@ -139,7 +139,7 @@ static bool is_host_of_istio(const struct confine_review *r, const struct gwapi_
     return false;
 }
 
-static void check_hosts(const struct confine_review *r)
+void review_check_hostnames(const struct confine_review *r)
 {
     struct editor *e = r->editor;
     const struct derivation *stored = e->limits->derivation;
@@ -157,7 +157,7 @@ static void check_hosts(const struct confine_review *r)
             continue;
         for (size_t i = 0; i < route->hostnames_count; i++) {
             c = (struct sharing_conflict){.parent = k, .host = route->hostnames[i]};
-            if (is_host_of_istio(r, p, c.host) &&
+            if ((is_host_of_istio(r, p, c.host) || editor_has_only_part(e, c.host)) &&
                 sharing_exceeds_given(stored, r->object, &e->sharing, SHARING_HOST, &c))
                 refuse_conflict(r, &c);
         }
@@ -215,7 +215,7 @@ void review_check_route(struct confine_review *r)
                 check_backend(r, &rule->filters[k].mirror->backend, is_for_callers);
         }
     }
-    check_hosts(r);
+    review_check_hostnames(r);
 }
 
 /* ---- the labels of a Namespace ---- */

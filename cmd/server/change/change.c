@@ -267,17 +267,26 @@ static enum change_outcome complete(struct change *x)
     return next_stage(x);
 }
 
+static struct confinement confinement_of(const struct change *x)
+{
+    const struct server_state *s = x->to->server;
+    struct confinement limits = {.server = s,
+                                 .stored = publish_index(s->publish),
+                                 .derivation = publish_derivation(s->publish),
+                                 .namespaces = x->namespaces};
+
+    limits.objects = publish_objects(s->publish, &limits.object_count);
+    return limits;
+}
+
 /* The undoing of an unconfirmed change must not depend on what hosts have registered since. */
 static enum change_outcome check(struct change *x)
 {
     struct server_state *s = x->to->server;
 
     if (x->namespaces.n) {
-        struct confinement limits = {
-            .server = s, .stored = publish_index(s->publish), .namespaces = x->namespaces};
+        const struct confinement limits = confinement_of(x);
 
-        limits.derivation = publish_derivation(s->publish);
-        limits.objects = publish_objects(s->publish, &limits.object_count);
         confine_change(&limits, &x->objects, x->deletion_count, &x->findings);
     } else if (x->is_of_editor) {
         confine_providers(publish_index(s->publish), &x->objects, x->deletion_count, &x->findings);
@@ -609,6 +618,15 @@ static enum change_outcome examine(struct change *x)
 
 /* ---- committing ---- */
 
+static enum change_outcome keep_shares(struct change *x)
+{
+    const struct confinement limits = confinement_of(x);
+
+    return confine_keep_shares(&limits, &x->objects, x->deletion_count, &x->result->err)
+               ? CHANGE_FAILED
+               : next_stage(x);
+}
+
 /* Other servers publish a revision as soon as they see it, so its addresses and first
  * certificates are stored before it. */
 static enum change_outcome reserve(struct change *x)
@@ -705,7 +723,8 @@ static enum change_outcome commit(struct change *x)
 /* ---- the stages ---- */
 
 static enum change_outcome (*const stages[])(struct change *x) = {
-    compare, restore, complete, check, encode, judge, guard_access, examine, reserve, commit,
+    compare,      restore, complete,    check,   encode, judge,
+    guard_access, examine, keep_shares, reserve, commit,
 };
 
 void change_begin(struct change *x, const struct change_target *to, const struct ledger_audit *who,

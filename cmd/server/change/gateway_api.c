@@ -1,6 +1,7 @@
 #include "cmd/server/change/gateway_api.h"
 
 #include "cmd/server/publish/publish.h"
+#include "mesh/analysis/validate_set.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/derive/sharing.h"
 #include "mesh/kinds/gateway_api.h"
@@ -27,6 +28,7 @@ struct derivation *gateway_api_derive(const struct change *x)
 struct selector_check {
     struct change *change;
     const struct object *gateway;
+    bool is_by_absence;  /* only the keys count whose absence admits a namespace */
     struct map new_keys; /* by which no stored Gateway of its namespace selects */
     struct map edited;   /* the namespaces of editors who cannot write the Gateway */
 };
@@ -39,17 +41,21 @@ static void note_key(struct map *keys, struct str key, bool is_added)
         map_del(keys, key);
 }
 
-static void note_keys(struct map *keys, const struct gwapi_gateway *g, bool is_added)
+static void note_keys(struct selector_check *c, const struct gwapi_gateway *g, bool is_added)
 {
     for (size_t i = 0; i < g->listeners_count; i++) {
         const struct gwapi_namespaces *allowed = &g->listeners[i].allowed.namespaces;
         const struct gwapi_selector *s =
             allowed->from == GWAPI_FROM_SELECTOR ? allowed->selector : NULL;
 
-        for (size_t k = 0; s && k < s->labels.count; k++)
-            note_key(keys, s->labels.items[k].key, is_added);
-        for (size_t k = 0; s && k < s->expressions_count; k++)
-            note_key(keys, s->expressions[k].key, is_added);
+        for (size_t k = 0; s && !c->is_by_absence && k < s->labels.count; k++)
+            note_key(&c->new_keys, s->labels.items[k].key, is_added);
+        for (size_t k = 0; s && k < s->expressions_count; k++) {
+            const struct gwapi_expression *e = &s->expressions[k];
+
+            if (!c->is_by_absence || e->op == GWAPI_NOT_IN || e->op == GWAPI_DOES_NOT_EXIST)
+                note_key(&c->new_keys, e->key, is_added);
+        }
     }
 }
 
@@ -58,13 +64,13 @@ static void find_new_keys(struct selector_check *c)
     size_t count;
     struct object *const *stored = publish_objects(c->change->to->server->publish, &count);
 
-    note_keys(&c->new_keys, c->gateway->spec, true);
+    note_keys(c, c->gateway->spec, true);
     note_key(&c->new_keys, STR(GWAPI_NAMESPACE_LABEL), false);
     for (size_t i = 0; i < count && c->new_keys.count > 0; i++) {
         const struct object_meta *m = &stored[i]->meta;
 
         if (m->kind->id == KIND_KUBERNETES_GATEWAY && str_eq(m->ns, c->gateway->meta.ns))
-            note_keys(&c->new_keys, stored[i]->spec, false);
+            note_keys(c, stored[i]->spec, false);
     }
 }
 
@@ -93,6 +99,20 @@ static int find_edited(struct selector_check *c, struct err *err)
     return 0;
 }
 
+static void refuse_label(const struct selector_check *c, struct str key, struct str ns,
+                         const char *how)
+{
+    struct change *x = c->change;
+
+    object_report(&x->findings, &c->gateway->meta, NULL, FIND_CONFLICT, SEVERITY_ERROR,
+                  "it selects namespaces by the label %.*s, which an editor of %.*s may have %s",
+                  STR_ARG(key), STR_ARG(ns), how)
+        ->hint = arena_printf(
+        x->arena,
+        "apply the Namespace %.*s together with this, with the labels that it should have",
+        STR_ARG(ns));
+}
+
 /* Any value counts, since a later change may select it without this check. */
 static void check_namespace(const struct selector_check *c, const struct object_meta *m)
 {
@@ -105,15 +125,24 @@ static void check_namespace(const struct selector_check *c, const struct object_
 
         if (!map_get(&c->new_keys, key))
             continue;
-        object_report(&x->findings, &c->gateway->meta, NULL, FIND_CONFLICT, SEVERITY_ERROR,
-                      "it selects namespaces by the label %.*s, which an editor of %.*s may have "
-                      "written",
-                      STR_ARG(key), STR_ARG(m->name))
-            ->hint = arena_printf(x->arena,
-                                  "apply the Namespace %.*s together with this, with the labels "
-                                  "that it should have",
-                                  STR_ARG(m->name));
+        refuse_label(c, key, m->name, "written");
         return;
+    }
+}
+
+/* An editor may have removed the label, or deleted the whole Namespace. */
+static void check_absence(const struct selector_check *c)
+{
+    struct change *x = c->change;
+    const struct map_entry *key = map_each(&c->new_keys, &(size_t){0}), *ns;
+
+    for (size_t i = 0; key && (ns = map_each(&c->edited, &i));) {
+        const struct object *stored = validate_index_find(
+            publish_index(x->to->server->publish),
+            &(struct object_meta){.kind = kind_get(KIND_NAMESPACE), .name = ns->key});
+
+        if ((stored ? (int64_t)stored->meta.revision : 0) > x->restore)
+            refuse_label(c, key->key, ns->key, "removed");
     }
 }
 
@@ -129,22 +158,30 @@ static void check_gateway(struct selector_check *c)
     if (find_edited(c, &err))
         (void)object_report(&c->change->findings, &c->gateway->meta, NULL, FIND_CONFLICT,
                             SEVERITY_ERROR, "its selectors cannot be checked: %s", err.text);
-    for (size_t i = 0; i < count; i++) {
+    if (c->is_by_absence)
+        check_absence(c);
+    for (size_t i = 0; !c->is_by_absence && i < count; i++) {
         if (stored[i]->meta.kind->id == KIND_NAMESPACE)
             check_namespace(c, &stored[i]->meta);
     }
 }
 
+static void check_keys(struct change *x, const struct object *gateway, bool is_by_absence)
+{
+    struct selector_check c = {.change = x, .gateway = gateway, .is_by_absence = is_by_absence};
+
+    check_gateway(&c);
+    map_done(&c.new_keys);
+    map_done(&c.edited);
+}
+
 void gateway_api_check_selectors(struct change *x)
 {
     for (size_t i = 0; i < x->objects.count; i++) {
-        struct selector_check c = {.change = x, .gateway = x->objects.items[i]};
-
         if (!writes_gateway(x, i))
             continue;
-        check_gateway(&c);
-        map_done(&c.new_keys);
-        map_done(&c.edited);
+        check_keys(x, x->objects.items[i], false);
+        check_keys(x, x->objects.items[i], true);
     }
 }
 

@@ -191,6 +191,50 @@ TEST(a_team_keeps_to_the_requests_that_it_was_given)
     server_close(&t.m);
 }
 
+static void check_beyond(struct teams *t, const char *document)
+{
+    const struct response r = server_call(&t->m, t->editor, "POST", "/v1/apply", document);
+
+    if (r.status != 403)
+        fail_msg("%s%.*s", document, STR_ARG(r.text));
+}
+
+TEST(a_team_keeps_to_its_part_when_the_other_route_is_gone)
+{
+    static const struct match all = ALL, part = PREFIX("/depot"), less = PREFIX("/depot/a");
+    struct teams t;
+    struct arena *a = &t.m.w.arena;
+
+    open_teams(&t);
+    for (size_t i = 0; i < 4; i++) {
+        const bool is_route = i % 2, is_deleted = i / 2;
+        const char *kind = is_route ? "httproutes" : "virtualservices",
+                   *shop = arena_printf(a, "/v1/namespaces/shop/%s/a", kind).p,
+                   *depot = arena_printf(a, "/v1/namespaces/depot/%s/a", kind).p,
+                   *whole = document_with(a, is_route, "depot", "a", all);
+
+        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback", NULL, 200);
+        server_apply(&t.m, is_route ? LISTENERS(OPEN) : BOTH);
+        server_apply(&t.m, document_with(a, is_route, "shop", "a", all));
+        server_apply(&t.m, document_with(a, is_route, "depot", "a", part));
+        if (is_deleted)
+            team_call(&t.m, SENDER_ROOT, "DELETE", shop, NULL, 200);
+        else
+            server_apply(&t.m, is_route ? ROUTE("HTTPRoute", "shop", "shop.test", "")
+                                        : RULES("shop", "a", "mesh", "web", ""));
+        check_beyond(&t, whole);
+        team_apply(&t.m, t.editor, document_with(a, is_route, "depot", "a", less), 200);
+        team_call(&t.m, t.editor, "DELETE", depot, NULL, 200);
+        check_beyond(&t, whole);
+        /* Once it was given the whole host, that is like any other of its own. */
+        server_apply(&t.m, whole);
+        team_call(&t.m, t.editor, "DELETE", depot, NULL, 200);
+        team_apply(&t.m, t.editor, document_with(a, is_route, "depot", "a", part), 200);
+        team_apply(&t.m, t.editor, whole, 200);
+    }
+    server_close(&t.m);
+}
+
 TEST(a_team_gains_no_wildcard_and_no_host_of_another)
 {
     struct teams t;
@@ -263,5 +307,25 @@ TEST(a_gateway_does_not_begin_to_select_by_a_label_that_an_editor_wrote)
     server_apply(&t.m, gateways[2]);
     server_apply(&t.m, LISTENERS(OPEN));
     team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/4/rollback?openAccess", NULL, 200);
+    server_close(&t.m);
+}
+
+TEST(a_gateway_does_not_begin_to_admit_by_a_label_that_an_editor_may_have_removed)
+{
+    static const char *const gateways[] = {
+        LISTENERS(OWN("matchExpressions: [{key: shared, operator: DoesNotExist}]")),
+        LISTENERS(OWN("matchExpressions: [{key: shared, operator: NotIn, values: [a]}]")),
+    };
+    struct teams t;
+
+    open_teams(&t);
+    server_apply(&t.m, LISTENERS(OWN("matchLabels: {shared: a}")));
+    for (size_t i = 0; i < COUNT(gateways); i++) {
+        const struct response r = server_call(&t.m, SENDER_ROOT, "POST", "/v1/apply", gateways[i]);
+
+        CHECK(r.status >= 400 && text_has(r.text, "an editor of depot may have removed"));
+    }
+    server_apply(&t.m, arena_printf(&t.m.w.arena, "%s%s", gateways[0], LABELLED("a")).p);
+    server_apply(&t.m, gateways[1]);
     server_close(&t.m);
 }
