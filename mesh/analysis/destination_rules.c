@@ -1,6 +1,7 @@
 /* DestinationRules against the services that they name. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/analysis/relations.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/protection.h"
@@ -242,4 +243,68 @@ void destination_rules_check_wider(struct world *w, const struct check *c, const
             ->hint = STR("repeat tls here, or write tls.mode DISABLE");
         return;
     }
+}
+
+/* ---- TLS in subsets ---- */
+
+bool destination_rules_subset_encrypts(const struct destination_rule *r)
+{
+    for (size_t i = 0; i < r->subsets_count; i++) {
+        if (protection_policy_encrypts(r->subsets[i].traffic_policy))
+            return true;
+    }
+    return false;
+}
+
+/* What is not examined counts as such a destination. */
+static bool has_subset_of(struct world *w, const struct rule_destination *list, size_t count,
+                          struct str ns, struct str fqdn)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct destination *d = &list[i].destination;
+
+        if (!world_may_search(w, d->subset.n ? 16 : 1) ||
+            (d->subset.n > 0 && match_host_covers(fqdn, world_fqdn(w, d->host, ns))))
+            return true;
+    }
+    return false;
+}
+
+static bool chooses_subset(struct world *w, const struct object *o, struct str fqdn)
+{
+    const struct virtual_service *vs = o->spec;
+    bool does = false;
+
+    for (size_t i = 0; i < vs->http_count && !does; i++)
+        does = has_subset_of(w, vs->http[i].route, vs->http[i].route_count, o->meta.ns, fqdn);
+    for (size_t i = 0; i < vs->tcp_count && !does; i++)
+        does = has_subset_of(w, vs->tcp[i].route, vs->tcp[i].route_count, o->meta.ns, fqdn);
+    for (size_t i = 0; i < vs->tls_count && !does; i++)
+        does = has_subset_of(w, vs->tls[i].route, vs->tls[i].route_count, o->meta.ns, fqdn);
+    return does;
+}
+
+void destination_rules_check_subsets(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct destination_rule *r = o->spec;
+    struct related routes = {.arena = &w->scratch};
+    struct known_service s;
+
+    /* A rule with any settings of TLS for the host has decided for itself. */
+    if (world_is_partial(w) || !destination_rules_subset_encrypts(r) ||
+        protection_policy_encrypts(r->traffic_policy) ||
+        (r->traffic_policy && r->traffic_policy->tls))
+        return;
+    s = services_find(w, world_fqdn(w, r->host, c->m->ns), c->m->ns);
+    if (!has_plaintext_port(&s))
+        return;
+    related_add(&routes, w->index, RELATED_DESTINATION, s.fqdn);
+    for (size_t i = 0; i < routes.list.count; i++) {
+        if (chooses_subset(w, routes.list.items[i], s.fqdn))
+            return;
+    }
+    UNSAFE(c, FIND_NO_EFFECT, check_member(r->node, "subsets"),
+           "only subsets have TLS, and no route chooses one, so calls to %.*s are in plaintext",
+           STR_ARG(s.fqdn))
+        ->hint = STR("move tls to trafficPolicy, or apply the VirtualService together with this");
 }

@@ -244,10 +244,11 @@ static bool has_moved(const struct moved_route *r)
         a = a->next;
         b = b->next;
     }
-    return r->before && b;
+    return b != NULL;
 }
 
-const struct moved_route *entrances_list_moved(struct world *w, const struct derivation *before)
+const struct moved_route *entrances_list_moved(struct world *w, const struct derivation *before,
+                                               bool wants_new)
 {
     const struct object *mesh =
         world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
@@ -262,12 +263,12 @@ const struct moved_route *entrances_list_moved(struct world *w, const struct der
     list_state(&x, &concerned, wants_derived);
     x.derivation = w->index->derivation;
     x.is_before = false;
-    if (x.routes)
+    if (x.routes || wants_new)
         list_state(&x, &concerned, wants_derived);
     find_successors(x.routes);
     for (struct moved_route *r = x.routes, *next; r; r = next) {
         next = r->next;
-        if (has_moved(r)) {
+        if ((r->before || wants_new) && has_moved(r)) {
             r->next = moved;
             moved = r;
         }

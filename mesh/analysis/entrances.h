@@ -22,5 +22,7 @@ struct moved_route {
 };
 
 /* List the routes that have entrances before and after, which may differ. A new route succeeds one
- * that had a host of it, and has none left. `before` is the derivation before the change. */
-const struct moved_route *entrances_list_moved(struct world *w, const struct derivation *before);
+ * that had a host of it, and has none left. `before` is the derivation before the change. With
+ * `wants_new`, the routes that had no entrance are listed too. */
+const struct moved_route *entrances_list_moved(struct world *w, const struct derivation *before,
+                                               bool wants_new);

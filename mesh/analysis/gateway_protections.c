@@ -99,7 +99,8 @@ struct search {
     const struct check *c;
     const struct object *policy; /* may be NULL */
     struct str what;             /* is bypassed at an open backend */
-    struct map seen;             /* hosts of the policy, VirtualServices and destinations */
+    bool wants_delegates_only;
+    struct map seen; /* hosts of the policy, VirtualServices and destinations */
 };
 
 static bool is_first_visit(struct search *x, const char *kind, struct str key)
@@ -169,6 +170,15 @@ static void check_destinations(struct search *x, const struct http_rule *r, stru
     }
 }
 
+const struct object *gateway_protections_delegate(struct world *w, const struct object *routes,
+                                                  const struct http_rule *r)
+{
+    const struct http_delegate *d = r->delegate;
+
+    return d ? world_find(w, KIND_VIRTUAL_SERVICE, d->ns.n ? d->ns : routes->meta.ns, d->name)
+             : NULL;
+}
+
 static void check_backends(struct search *x, const struct object *routes)
 {
     const struct virtual_service *vs = routes->spec;
@@ -176,13 +186,11 @@ static void check_backends(struct search *x, const struct object *routes)
     if (!world_routes_are_binding(x->w, routes))
         return;
     for (size_t i = 0; i < vs->http_count; i++) {
-        const struct http_delegate *d = vs->http[i].delegate;
-        const struct object *o =
-            d ? world_find(x->w, KIND_VIRTUAL_SERVICE, d->ns.n ? d->ns : routes->meta.ns, d->name)
-              : NULL;
+        const struct object *o = gateway_protections_delegate(x->w, routes, &vs->http[i]);
         const struct virtual_service *delegate = o ? o->spec : NULL;
 
-        check_destinations(x, &vs->http[i], routes->meta.ns);
+        if (!x->wants_delegates_only)
+            check_destinations(x, &vs->http[i], routes->meta.ns);
         if (!o || !is_first_visit(x, "delegate", object_label(&x->w->scratch, &o->meta)))
             continue;
         for (size_t k = 0; k < delegate->http_count; k++)
@@ -383,7 +391,7 @@ static void check_named_hosts(struct search *x, const struct object *other, stru
     }
 }
 
-static bool forwards(const struct virtual_service *vs)
+bool gateway_protections_forwards(const struct virtual_service *vs)
 {
     bool does = false;
 
@@ -393,21 +401,34 @@ static bool forwards(const struct virtual_service *vs)
     return does;
 }
 
-/* sites.c checks the VirtualService of the site itself. */
+static bool has_delegate(const struct virtual_service *vs)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < vs->http_count && !has; i++)
+        has = vs->http[i].delegate != NULL;
+    return has;
+}
+
+/* sites.c checks the VirtualService of the site itself, but not its delegates. */
 void gateway_protections_check_sites(struct world *w, const struct check *c, const struct object *o)
 {
     const struct virtual_service *vs = o->spec;
     struct search x = {.w = w, .c = c, .what = STR("the restrictions of its site")};
 
-    for (size_t i = 0; !site_virtual_service(o) && i < vs->gateways_count && forwards(vs); i++) {
+    for (size_t i = 0; i < vs->gateways_count && gateway_protections_forwards(vs); i++) {
         const struct object *g = find_gateway(w, vs->gateways[i], o->meta.ns);
 
         if (g && site_is_gateway(g)) {
-            if (sites_is_restricted(w, g) &&
-                !(str_eq(g->meta.name, o->meta.name) && str_eq(g->meta.ns, o->meta.ns)))
+            x.wants_delegates_only =
+                site_virtual_service(o) ||
+                (str_eq(g->meta.name, o->meta.name) && str_eq(g->meta.ns, o->meta.ns));
+            if ((!x.wants_delegates_only || has_delegate(vs)) && sites_is_restricted(w, g))
                 check_backends(&x, o);
             continue;
         }
+        if (site_virtual_service(o))
+            continue;
         for (size_t k = 0; g && k < vs->hosts_count && world_may_search(w, 64); k++) {
             if (str_has(vs->hosts[k], '.') && world_is_binding(w, o->meta.ns))
                 check_other_ports(w, c, g, vs->hosts[k]);

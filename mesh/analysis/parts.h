@@ -6,8 +6,10 @@
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/kinds.h"
 
+struct destination_rule;
 struct gateway;
 struct gateway_server;
+struct http_rule;
 
 /* ---- index.c ---- */
 
@@ -78,7 +80,8 @@ struct world {
     struct map lost_hosts;    /* FQDNs that lose a Service or ServiceEntry by the change */
     /* Documents that the change does not touch, and that are unsafe after it. */
     struct object_list exposed;
-    uint64_t changed_kinds; /* unsafe_check() runs only what reads these kinds; 0: all */
+    const struct object *unchecked; /* a protection that may be exposed too, or NULL */
+    uint64_t changed_kinds;         /* unsafe_check() runs only what reads these kinds; 0: all */
     struct workload_table workloads;
     struct map places;       /* in `touched`, by kind, namespace and name; filled on first use */
     struct map services;     /* what services_find() has returned */
@@ -150,8 +153,9 @@ void repetition_fail(struct world *w, const struct repetition *r, const struct o
 
 /* Add the unsafe findings of a document of the index. */
 void unsafe_check(struct world *w, const struct object *o, struct findings *f);
-/* Fill in `exposed`. The index has the state after the change. */
-void unsafe_find_exposed(struct world *w);
+/* Fill in `exposed`, and refuse the change if that exceeds the limit of comparisons. The index has
+ * the state after the change. */
+void unsafe_find_exposed(struct world *w, struct findings *f);
 
 /* ---- workloads.c ---- */
 
@@ -215,6 +219,10 @@ bool destination_rules_is_empty(struct world *w, const struct object *rule, stru
 void destination_rules_check(struct world *w, const struct check *c, const struct object *o);
 /* Check only whether STRICT refuses the calls that the rule makes. */
 void destination_rules_check_strict(struct world *w, const struct check *c, const struct object *o);
+bool destination_rules_subset_encrypts(const struct destination_rule *r);
+/* Report a rule whose TLS is only in subsets, if no route chooses a subset. */
+void destination_rules_check_subsets(struct world *w, const struct check *c,
+                                     const struct object *o);
 /* Report a rule without TLS that takes the place of a wildcard rule with it. */
 void destination_rules_check_wider(struct world *w, const struct check *c, const struct object *o);
 
@@ -261,6 +269,11 @@ void gateway_protections_check_sites(struct world *w, const struct check *c,
                                      const struct object *o);
 void gateway_protections_check_password(struct world *w, const struct check *c,
                                         const struct object *o);
+/* Does a rule forward requests, other than the challenges of ACME? */
+bool gateway_protections_forwards(const struct virtual_service *vs);
+/* Return the delegate of a rule of `routes`, or NULL. */
+const struct object *gateway_protections_delegate(struct world *w, const struct object *routes,
+                                                  const struct http_rule *r);
 bool gateways_has_certificate(struct world *w, struct str ns, struct str name);
 bool gateways_has_authorities(struct world *w, struct str ns, struct str name);
 /* Check what a VirtualService expects of the Gateway that it names at `at`. */

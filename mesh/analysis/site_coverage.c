@@ -2,7 +2,10 @@
  *
  * A request enters a route by a gateway, a port and a host name (entrances.h). A policy that
  * applied to some entrance before the change must apply to each gateway, port and host that the
- * change adds, or the change is refused. The same change may edit the policy, or delete it. */
+ * change adds, or the change is refused. The same change may edit the policy, or delete it.
+ *
+ * A route that is new to a host is compared with the policies that name the host. So it makes no
+ * difference whether a former route was deleted earlier, or still exists beside it. */
 #include "mesh/analysis/entrances.h"
 
 #include "mesh/analysis/relations.h"
@@ -79,8 +82,9 @@ static bool is_at_gateway(struct world *w, const struct object *policy, const st
            selects_any(w, policy, gateways_of(w, e->gateway), awaited_by(e->gateway));
 }
 
-static bool selects_destination(struct world *w, const struct object *policy, struct str fqdn)
+static bool selects_destination(struct world *w, void *arg, struct str fqdn)
 {
+    const struct object *policy = *(const struct object **)arg;
     struct workload_query q = {.roles = ROLE_OF_SERVICE};
     struct label app = {.key = STR("app")};
 
@@ -93,20 +97,38 @@ static bool selects_destination(struct world *w, const struct object *policy, st
             .role = ROLE_OF_SERVICE, .ns = q.ns, .name = q.name, .labels = {&app, 1}});
 }
 
-static bool is_at_backend(struct world *w, const struct object *policy, const struct object *rules)
+typedef bool backend_test(struct world *w, void *arg, struct str fqdn);
+
+static bool has_destination(struct world *w, const struct object *rules, const struct http_rule *r,
+                            backend_test *test, void *arg)
 {
-    const struct virtual_service *vs = rules->spec;
-
-    for (size_t i = 0; i < vs->http_count; i++) {
-        const struct http_rule *r = &vs->http[i];
-
-        for (size_t k = 0; k < r->route_count && world_may_search(w, 4 * LOOKUP_STEPS); k++) {
-            if (selects_destination(w, policy,
-                                    world_fqdn(w, r->route[k].destination.host, rules->meta.ns)))
-                return true;
-        }
+    for (size_t i = 0; i < r->route_count && world_may_search(w, 4 * LOOKUP_STEPS); i++) {
+        if (test(w, arg, world_fqdn(w, r->route[i].destination.host, rules->meta.ns)))
+            return true;
     }
     return false;
+}
+
+/* Does the test hold for a destination of the VirtualService, or of a delegate? */
+static bool has_backend(struct world *w, const struct object *rules, backend_test *test, void *arg)
+{
+    const struct virtual_service *vs = rules->spec;
+    bool has = false;
+
+    for (size_t i = 0; i < vs->http_count && !has; i++) {
+        const struct object *o = gateway_protections_delegate(w, rules, &vs->http[i]);
+        const struct virtual_service *delegate = o ? o->spec : NULL;
+
+        has = has_destination(w, rules, &vs->http[i], test, arg);
+        for (size_t k = 0; o && k < delegate->http_count && !has && world_may_search(w, 1); k++)
+            has = has_destination(w, o, &delegate->http[k], test, arg);
+    }
+    return has;
+}
+
+static bool is_at_backend(struct world *w, const struct object *policy, const struct object *rules)
+{
+    return has_backend(w, rules, selects_destination, &policy);
 }
 
 static bool is_allow(const struct object *o)
@@ -523,6 +545,178 @@ static void compare_coverage(const struct review *x, const struct object *policy
         check_entrances(x, &c);
 }
 
+/* ---- a route that is new to a host ---- */
+
+struct newcomer {
+    const struct review *review;
+    struct arena *arena;
+    const struct entrance *entrance;
+    const struct object *policy;
+    bool is_reported;
+};
+
+static void note_condition(void *arg, enum attribute a, struct str value, const struct node *at)
+{
+    (void)value, (void)at;
+    *(bool *)arg |= a != ATTRIBUTE_REQUEST_HOST && a != ATTRIBUTE_REQUESTED_SERVER_NAME &&
+                    a != ATTRIBUTE_DOWNSTREAM_LOCAL_PORT;
+}
+
+/* One that refuses all requests for a host only says where the host is not to be served. */
+static bool admits_some(const struct object *policy)
+{
+    const struct authorization_policy *p = policy->spec;
+    bool does = p->action == AUTHZ_CUSTOM;
+
+    authorization_each_value(p, note_condition, &does);
+    return does;
+}
+
+/* Is the policy for the gateway of `e`, and for a port at which the route has its host there? */
+static bool decides(const struct review *x, const struct object *policy, const struct entrance *e)
+{
+    if (!is_at_gateway(x->w, policy, e))
+        return false;
+    if (judge_rules(x->w, policy, e, BY_NAMES | BY_PORT).deciding)
+        return true;
+    for (const struct entrance *n = x->route->after; n && world_may_search(x->w, 1); n = n->next) {
+        const struct entrance other = {n->gateway, n->rules, e->host, n->port, NULL};
+
+        if (match_host_covers(n->host, e->host) && is_at_gateway(x->w, policy, n) &&
+            judge_rules(x->w, policy, &other, BY_NAMES | BY_PORT).deciding)
+            return true;
+    }
+    return false;
+}
+
+/* Of the policies without hosts, only those count that admit nobody unasked. */
+static bool is_decided(const struct newcomer *n, const struct entrance *e)
+{
+    struct world *w = n->review->w;
+    struct related found = {.arena = n->arena};
+    size_t naming;
+
+    if (decides(n->review, n->policy, e))
+        return true;
+    related_add(&found, w->index, RELATED_HOST, e->host);
+    related_add(&found, w->index, RELATED_HOST, STR("*"));
+    naming = found.list.count;
+    if (!is_at_gateway(w, n->policy, e))
+        related_add(&found, w->index, RELATED_HOST, STR(UNNAMED_HOST));
+    for (size_t i = 0; i < found.list.count && world_may_search(w, LOOKUP_STEPS); i++) {
+        const struct object *o = found.list.items[i];
+        const struct authorization_policy *p = o->spec;
+
+        if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY &&
+            (i < naming || (p->action != AUTHZ_DENY && selectors_may_restrict(o))) &&
+            decides(n->review, o, e))
+            return true;
+    }
+    return false;
+}
+
+static bool note_backend(struct world *w, void *arg, struct str fqdn)
+{
+    map_put(arg, fqdn, w);
+    return false;
+}
+
+static bool is_noted(struct world *w, void *arg, struct str fqdn)
+{
+    (void)w;
+    return map_get(arg, fqdn) != NULL;
+}
+
+/* Does the route lead to a backend that the host has by another, or is it the host's only one? */
+static bool leads_to_same(const struct newcomer *n, const struct entrance *e)
+{
+    struct world *w = n->review->w;
+    struct multimap_list others = multimap_get(&w->index->gateway_hosts, e->host);
+    struct map backends = {0};
+    bool does;
+
+    for (const struct object *o; (o = pop_last(&others)) && world_may_search(w, 1);) {
+        if (o != e->rules)
+            (void)has_backend(w, o, note_backend, &backends); /* the test never holds */
+    }
+    does = backends.count > 0 ? has_backend(w, e->rules, is_noted, &backends)
+                              : !str_has(n->entrance->host, '*');
+    map_done(&backends);
+    return does;
+}
+
+static void check_newcomer_at(struct newcomer *n, struct str host)
+{
+    const struct review *x = n->review;
+    struct world *w = x->w;
+    struct entrance e = *n->entrance;
+    struct selection gateways;
+    struct check at;
+
+    e.host = host;
+    gateways = workloads_select(w, (struct workload_query){.roles = ROLE_OF_GATEWAY});
+    if (!judge_rules(w, n->policy, &e, BY_NAMES).matching || has_host(w, x->route->before, host) ||
+        !selects_any(w, n->policy, gateways, awaited_by(e.gateway)) || is_decided(n, &e) ||
+        !admits_some(n->policy) || !gateway_protections_forwards(e.rules->spec) ||
+        is_at_backend(w, n->policy, e.rules) || !leads_to_same(n, &e))
+        return;
+    n->is_reported = true;
+    at = cause_of(x, &e);
+    UNSAFE(&at, FIND_SITE_LEAVES_POLICY, NULL,
+           "%.*s restricts %.*s, but not at the gateway or port (%u) of this route",
+           STR_ARG(object_label(&w->scratch, &n->policy->meta)), STR_ARG(host), e.port)
+        ->hint = STR("first apply a policy for that host there; one with the action AUDIT leaves "
+                     "it open");
+}
+
+static void check_below_wildcard(void *arg, enum attribute a, struct str value,
+                                 const struct node *at)
+{
+    struct newcomer *n = arg;
+    const struct str host = url_host_of(value);
+
+    (void)at;
+    if ((a == ATTRIBUTE_REQUEST_HOST || a == ATTRIBUTE_REQUESTED_SERVER_NAME) && !n->is_reported &&
+        world_may_search(n->review->w, 1) && !str_has(host, '*') &&
+        match_host_covers(n->entrance->host, host))
+        check_newcomer_at(n, host);
+}
+
+/* Returns true if there is a finding. */
+static bool check_newcomer(const struct review *x, const struct entrance *e)
+{
+    const struct multimap_list all = world_of_kind(x->w, KIND_AUTHORIZATION_POLICY);
+    const bool is_wildcard = str_has(e->host, '*');
+    struct arena a = {0};
+    struct related naming = {.arena = &a};
+    struct newcomer n = {.review = x, .arena = &a, .entrance = e};
+
+    if (!is_wildcard)
+        related_add(&naming, x->w->index, RELATED_HOST, e->host);
+    for (size_t i = 0; i < (is_wildcard ? all.count : naming.list.count) && !n.is_reported &&
+                       world_may_search(x->w, 1);
+         i++) {
+        n.policy = is_wildcard ? all.items[i] : naming.list.items[i];
+        if (is_allow(n.policy) || !selectors_may_restrict(n.policy) ||
+            !world_is_binding(x->w, n.policy->meta.ns))
+            continue;
+        if (is_wildcard)
+            authorization_each_value(n.policy->spec, check_below_wildcard, &n);
+        else
+            check_newcomer_at(&n, e->host);
+    }
+    arena_done(&a);
+    return n.is_reported;
+}
+
+static void check_new_hosts(const struct review *x)
+{
+    const struct entrance *e = x->route->after;
+
+    while (e && world_may_search(x->w, LOOKUP_STEPS) && !check_newcomer(x, e))
+        e = e->next;
+}
+
 /* ---- all ---- */
 
 static struct object_list restricting_of(struct related *found)
@@ -614,7 +808,7 @@ static struct object_list find_general(struct world *w, const struct moved_route
 
     for (; r; r = r->next) {
         note_gateways(w, &by_selector, r->before);
-        note_gateways(w, &by_selector, r->after);
+        note_gateways(w, &by_selector, r->before ? r->after : NULL);
     }
     related_add(&found, w->index, RELATED_HOST, STR("*"));
     related_add(&unnamed, w->index, RELATED_HOST, STR(UNNAMED_HOST));
@@ -640,19 +834,36 @@ static bool has_policies(const struct world *w)
     return has;
 }
 
+static bool has_policy_with_hosts(struct world *w)
+{
+    struct related unnamed = {.arena = &w->scratch};
+    size_t count = world_of_kind(w, KIND_AUTHORIZATION_POLICY).count;
+
+    related_add(&unnamed, w->index, RELATED_HOST, STR(UNNAMED_HOST));
+    for (size_t i = 0; i < unnamed.list.count; i++)
+        count -= unnamed.list.items[i]->meta.kind->id == KIND_AUTHORIZATION_POLICY;
+    return count > 0;
+}
+
 void site_coverage_check(struct world *w, const struct derivation *before, struct findings *f)
 {
     const size_t steps = w->steps, omitted = w->omitted_searches;
     struct review x = {.w = w, .f = f};
+    bool names_hosts;
 
     if (!has_policies(w))
         return;
     w->steps = 0; /* the search for warnings must not use up those of this check */
-    x.route = entrances_list_moved(w, before);
+    names_hosts = has_policy_with_hosts(w);
+    x.route = entrances_list_moved(w, before, names_hosts);
     if (x.route)
         x.general = find_general(w, x.route);
-    for (; x.route && w->omitted_searches == omitted; x.route = x.route->next)
-        check_route(&x);
+    for (; x.route && w->omitted_searches == omitted; x.route = x.route->next) {
+        if (x.route->before)
+            check_route(&x);
+        if (names_hosts)
+            check_new_hosts(&x);
+    }
     if (w->omitted_searches > omitted)
         UNSAFE((&(struct check){&w->touched->items[0]->meta, f}), FIND_LIMIT, NULL,
                "too many comparisons are needed to check that the routes keep their policies")

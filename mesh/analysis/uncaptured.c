@@ -111,7 +111,7 @@ static bool encrypts(struct world *w, const struct destination_rule *r, struct s
 {
     const struct client_tls *t = r->traffic_policy ? r->traffic_policy->tls : NULL;
 
-    return protection_policy_encrypts(r->traffic_policy) ||
+    return protection_policy_encrypts(r->traffic_policy) || destination_rules_subset_encrypts(r) ||
            (t && t->mode == CLIENT_TLS_ISTIO_MUTUAL && !str_has(r->host, '*') &&
             !is_short_name(w, r->host, ns));
 }
@@ -153,6 +153,12 @@ static void check_rule(struct world *w, const struct check *c, const struct dest
     const struct named n = find_named(w, fqdn, c->m->ns);
     struct str hint;
 
+    if (n.has_service && str_has(fqdn, '*') && !n.has_same && encrypts(w, r, c->m->ns) &&
+        is_open(w, fqdn, &n))
+        UNSAFE(c, FIND_UNKNOWN_HOST, at,
+               "only some hosts of %.*s have a ServiceEntry, so calls to the others get no TLS",
+               STR_ARG(fqdn))
+            ->hint = STR("write a rule for each host, or add a ServiceEntry with this wildcard");
     if (n.has_service)
         return;
     hint = services_hint(w, c->f, r->host, c->m->ns);

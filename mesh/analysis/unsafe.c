@@ -10,7 +10,9 @@
 
 #define KIND_BIT(kind) (UINT64_C(1) << (kind))
 
-_Static_assert(KIND_COUNT <= 64, "a kind is a bit");
+#define DELEGATES KIND_BIT(KIND_COUNT) /* VirtualServices without hosts */
+
+_Static_assert(KIND_COUNT < 64, "a kind is a bit");
 
 #define OUTBOUND (KIND_BIT(KIND_MESH_CONFIG) | KIND_BIT(KIND_SIDECAR))
 #define ENTRIES  (KIND_BIT(KIND_SERVICE_ENTRY) | OUTBOUND)
@@ -54,11 +56,13 @@ static const struct {
     {KIND_VIRTUAL_SERVICE, routes_check_twins, 0, PROTECTING},
     {KIND_VIRTUAL_SERVICE, merged_routes_check, 0, PROTECTING},
     {KIND_VIRTUAL_SERVICE, gateway_protections_check_routes, 0, PROTECTING},
-    {KIND_VIRTUAL_SERVICE, gateway_protections_check_sites, SITES, ANY_DOCUMENT},
+    {KIND_VIRTUAL_SERVICE, gateway_protections_check_sites, SITES | DELEGATES, ANY_DOCUMENT},
     {KIND_VIRTUAL_SERVICE, route_effects_check, 0, WITH_NODES},
     {KIND_DESTINATION_RULE, uncaptured_check, ENTRIES, ANY_DOCUMENT},
     {KIND_DESTINATION_RULE, destination_rules_check_wider, KIND_BIT(KIND_DESTINATION_RULE),
      ANY_DOCUMENT},
+    {KIND_DESTINATION_RULE, destination_rules_check_subsets,
+     KIND_BIT(KIND_VIRTUAL_SERVICE) | KIND_BIT(KIND_SERVICE_ENTRY), PROTECTING},
     {KIND_DESTINATION_RULE, selectors_check, 0, PROTECTING},
     {KIND_DESTINATION_RULE, policy_effects_check, 0, WITH_NODES},
     {KIND_SERVICE_ENTRY, uncaptured_check_entry, OUTBOUND, ANY_DOCUMENT},
@@ -84,8 +88,14 @@ static uint64_t touched_kinds(const struct world *w)
 {
     uint64_t kinds = 0;
 
-    for (size_t i = 0; i < w->touched->count; i++)
-        kinds |= KIND_BIT(w->touched->items[i]->meta.kind->id);
+    for (size_t i = 0; i < w->touched->count; i++) {
+        const struct object *o = w->touched->items[i];
+        const struct virtual_service *vs = o->spec;
+
+        kinds |= KIND_BIT(o->meta.kind->id);
+        if (o->meta.kind->id == KIND_VIRTUAL_SERVICE && vs && vs->hosts_count == 0)
+            kinds |= DELEGATES;
+    }
     return kinds;
 }
 
@@ -121,8 +131,47 @@ void unsafe_check(struct world *w, const struct object *o, struct findings *f)
     }
 }
 
+/* Any route may lead past the restrictions of a site. */
+static bool concerns_access(const struct world *w, const struct object *o)
+{
+    return protection_is_in(o) ||
+           ((site_is_gateway(o) || o->meta.kind->id == KIND_VIRTUAL_SERVICE) &&
+            world_of_kind(w, KIND_AUTHORIZATION_POLICY).count > 0);
+}
+
+struct budget {
+    size_t steps;
+};
+
+/* Each namespace has its own limit of comparisons, so that no team uses up that of another. A
+ * document that is not checked in full counts as unsafe. */
+static void check_within_budget(struct world *w, struct map *budgets, const struct object *o,
+                                struct findings *f)
+{
+    const size_t steps = w->steps, omitted = w->omitted_searches;
+    struct budget *b = map_get(budgets, o->meta.ns);
+
+    if (!b) {
+        b = ARENA_NEW(&w->scratch, struct budget);
+        map_put(budgets, o->meta.ns, b);
+    }
+    w->steps = b->steps;
+    unsafe_check(w, o, f);
+    b->steps = w->steps;
+    w->steps = steps;
+    if (w->omitted_searches == omitted || !concerns_access(w, o))
+        return;
+    findings_init(f, f->arena);
+    if (world_is_binding(w, o->meta.ns))
+        w->unchecked = o;
+    UNSAFE((&(struct check){&o->meta, f}), FIND_LIMIT, NULL,
+           "too many comparisons are needed to check the protections of its namespace")
+        ->hint = STR("delete some of them, or give them fewer hosts and ports");
+}
+
 static void visit_unsafe(struct world *w, validate_unsafe_fn *found, void *arg)
 {
+    struct map budgets = {0};
     uint64_t kinds = 0;
 
     for (size_t i = 0; i < COUNT(checks); i++)
@@ -137,12 +186,13 @@ static void visit_unsafe(struct world *w, validate_unsafe_fn *found, void *arg)
             arena_init(&a);
             findings_init(&f, &a);
             if (!world_is_derived(w, list.items[i]))
-                unsafe_check(w, list.items[i], &f);
+                check_within_budget(w, &budgets, list.items[i], &f);
             if (f.first)
                 found(arg, list.items[i], f.first);
             arena_done(&a);
         }
     }
+    map_done(&budgets);
 }
 
 void validate_find_unsafe(const struct validate_index *index, const struct validate_scope *scope,
@@ -161,14 +211,31 @@ static void note_exposed(void *arg, const struct object *o, const struct finding
 {
     struct world *w = arg;
 
-    (void)x;
-    if (site_is_gateway(o) || !world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name))
+    if (x->code != FIND_LIMIT &&
+        (site_is_gateway(o) || !world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name)))
         object_list_add(&w->exposed, &w->scratch, validate_index_find(w->index, &o->meta));
 }
 
-void unsafe_find_exposed(struct world *w)
+/* Routes and policies can always be deleted, so that the check gets within its limit again. */
+static bool only_reduces(const struct world *w)
+{
+    bool does =
+        !(w->changed_kinds & (WORKLOADS | OUTBOUND | KIND_BIT(KIND_REQUEST_AUTHENTICATION)));
+
+    for (size_t i = 0; i < w->touched->count && does; i++)
+        does = !validate_index_find(w->index, &w->touched->items[i]->meta);
+    return does;
+}
+
+void unsafe_find_exposed(struct world *w, struct findings *f)
 {
     w->changed_kinds = touched_kinds(w);
     if (w->changed_kinds)
         visit_unsafe(w, note_exposed, w);
+    if (w->unchecked && !only_reduces(w) && !(w->scope && w->scope->restores == RESTORES_ALL))
+        findings_add(f, FIND_LIMIT, SEVERITY_ERROR,
+                     "too many comparisons are needed to check that the protections of the "
+                     "namespace %.*s still hold",
+                     STR_ARG(w->unchecked->meta.ns))
+            ->hint = STR("delete some of its routes or policies; weft status names them");
 }

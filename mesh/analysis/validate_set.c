@@ -76,7 +76,8 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_TLS_ROUTE] = {gateway_api_check_route},
     [KIND_TCP_ROUTE] = {gateway_api_check_route},
     [KIND_DESTINATION_RULE] = {destination_rules_check, destination_rules_check_wider,
-                               selectors_check, policy_effects_check, uncaptured_check},
+                               destination_rules_check_subsets, selectors_check,
+                               policy_effects_check, uncaptured_check},
     [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, uncaptured_check_entry},
     [KIND_WORKLOAD_ENTRY] = {services_check_workload},
     [KIND_SERVICE] = {selectors_check},
@@ -368,6 +369,7 @@ static size_t count_unsafe(struct world *w, const struct object *o)
     struct findings f;
 
     findings_init(&f, &w->scratch);
+    w->steps = 0; /* the search for exposed documents has kept them within the limit together */
     unsafe_check(w, o, &f);
     return f.unsafe;
 }
@@ -392,7 +394,7 @@ static void check_exposed(struct world *w, const struct trial *t, struct finding
     struct world earlier;
     size_t *before;
 
-    unsafe_find_exposed(w);
+    unsafe_find_exposed(w, f);
     if (w->exposed.count == 0)
         return;
     before = ARENA_ARRAY(&w->scratch, w->exposed.count, size_t);
@@ -415,6 +417,7 @@ static void check_exposed(struct world *w, const struct trial *t, struct finding
             report_foreign(w, o, f);
             continue;
         }
+        w->steps = 0;
         unsafe_check(w, o, f);
         for (struct finding *x = last ? last->next : f->first; x; x = x->next) {
             x->file = STR_NONE;

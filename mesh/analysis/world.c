@@ -169,8 +169,8 @@ void world_fail_in_use(struct world *w, const struct check *c, const struct obje
 
 /* Limit (Documents): Comparisons that one change or analysis makes in search of warnings, such as
  * for hosts that two Gateways have.
- * If exceeded: WEFT1002 for a document that refuses, limits or encrypts. Others apply, but get no
- * more such warnings. */
+ * If exceeded: WEFT1002 for a document that refuses, limits or encrypts, and for a change that
+ * concerns the stored ones of a namespace. Others apply, but get no more such warnings. */
 #define SEARCH_STEPS_MAX 50000000u
 
 bool world_may_search(struct world *w, size_t comparisons)

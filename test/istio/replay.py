@@ -64,6 +64,20 @@ def without_idle_values(short: Json) -> Json:
     return {**short, "spec": {**short["spec"], "rules": kept}} if kept else short
 
 
+def with_named_hosts(short: Json, documents: list[Json]) -> list[Json]:
+    """weft refuses TLS for a wildcard that no ServiceEntry has. A rule for each host has the same effect."""
+    hosts = [host for d in documents if d["kind"] == "ServiceEntry" for host in d["spec"]["hosts"]]
+    if (
+        short["spec"].get("host") != "*.test"
+        or "*.test" in hosts
+        or "tls" not in short["spec"].get("trafficPolicy", {})
+    ):
+        return [short]
+    return [
+        {**short, "name": f"{short['name']}-{i}", "spec": {**short["spec"], "host": h}} for i, h in enumerate(hosts)
+    ]
+
+
 class Weft(Rig):
     def __init__(self) -> None:
         super().__init__()
@@ -104,7 +118,8 @@ class Weft(Rig):
 
     def replace_documents(self, documents: list[Json]) -> str | None:
         """Returns why weft refuses them, if it does."""
-        text = self.text_of(document(without_idle_values(with_trusted_proxies(d))) for d in SERVICES + documents)
+        named = [one for d in documents for one in with_named_hosts(d, documents)]
+        text = self.text_of(document(without_idle_values(with_trusted_proxies(d))) for d in SERVICES + named)
         status, answer = self.api("POST", "/v1/apply?owner=replay&prune=true", text.encode())
         return None if status == 200 else str(answer)
 

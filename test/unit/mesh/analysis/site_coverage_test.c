@@ -223,6 +223,71 @@ TEST(any_route_keeps_its_policies_and_other_routes_are_free)
     }
 }
 
+#define SECOND(gateway, port, hosts, backend)                                                      \
+    "---\napiVersion: networking.istio.io/v1\nkind: Gateway\nmetadata: {name: b, namespace: shop}" \
+    "\nspec: {selector: {app: " gateway                                                            \
+    "}, servers: [" SERVER(port, "'*'") "]}\n" ROUTES("second", "shop", "b", hosts, backend, "")
+#define OF_ADMIN DENY("edge", "hosts: [a.test], ports: ['80'], paths: [/admin]")
+#define AT_FRONT(action)                                                                           \
+    COPY("front", ", action: " action ", rules: [{to: [{operation: {hosts: [a.test]}}]}]")
+#define DELEGATING(hosts)                                                                          \
+    "---\napiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: {name: a, "          \
+    "namespace: shop}\nspec: {hosts: [" hosts "], gateways: [a], http: [{delegate: {name: d}}]}\n"
+#define DELEGATE(rule)                                                                             \
+    "---\napiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: {name: d, "          \
+    "namespace: shop}\nspec: {http: [{" rule "}]}\n"
+#define TO_WEB "route: [{destination: {host: web}}]"
+
+TEST(a_new_route_for_a_host_keeps_the_policies_that_name_it)
+{
+    enum { LEAVES = FIND_SITE_LEAVES_POLICY, AVOIDS = FIND_HOST_AVOIDS_POLICY };
+    static const char served[] = SHARED ROUTE("r", "a.test") OF_ADMIN;
+    static const char api[] = LISTENER("edge", "80") LISTENER("front", "80")
+        ATTACHED("edge", "hosts: [a.test], paths: [/admin]");
+    static const struct {
+        const char *stored, *sent;
+        int code;
+    } rows[] = {
+        /* The former route was deleted earlier. */
+        {OF_ADMIN, SECOND("edge", "80", "a.test", "web"), 0},
+        {OF_ADMIN, SECOND("edge", "81", "a.test", "web"), LEAVES},
+        {OF_ADMIN, SECOND("front", "80", "a.test", "web"), LEAVES},
+        {OF_ADMIN, SECOND("later", "80", "a.test", "web"), LEAVES},
+        {OF_ADMIN, SECOND("front", "80", "b.test", "web"), 0},
+        {OF_ADMIN, SECOND("front", "80", "'*'", "web"), 0},
+        {OF_ADMIN SECOND("front", "80", "b.test", "web"),
+         SECOND("front", "80", "b.test, a.test", "web"), LEAVES},
+        {OF_A, SECOND("front", "80", "a.test", "web"), 0}, /* it keeps the host off edge */
+        {DENY("web", "hosts: [a.test], paths: [/admin]"), SECOND("front", "80", "a.test", "web"),
+         0},
+        {api, HTTP_ROUTE("r", "edge", "a.test"), 0},
+        {api, HTTP_ROUTE("r", "front", "a.test"), LEAVES},
+        /* It still exists. */
+        {served, SECOND("front", "80", "a.test", "web"), LEAVES},
+        {served, SECOND("front", "80", "'*.test'", "web"), LEAVES},
+        {served, SECOND("edge", "81", "'*'", "web"), LEAVES},
+        {served, SECOND("edge", "80", "'*'", "web"), 0},
+        {served, SECOND("front", "80", "'*.org'", "web"), 0},
+        {served, SECOND("front", "80", "a.test", "db"), 0},
+        {served, SECOND("front", "80", "a.test", "web") AT_FRONT("DENY"), 0},
+        {served, SECOND("front", "80", "a.test", "web") AT_FRONT("AUDIT"), 0},
+        {served, SECOND("front", "80", "a.test", "web") AT_FRONT("ALLOW"), 0},
+        {served, SECOND("front", "80", "a.test", "web") COPY("front", DENIES("/b")), LEAVES},
+        /* The backend is that of a delegate. */
+        {SHARED DELEGATING("a.test") DELEGATE(TO_WEB) OF_ADMIN, SECOND("front", "80", "'*'", "web"),
+         LEAVES},
+        {SHARED DELEGATING("a.test") DELEGATE(TO_WEB) DENY("web", "hosts: [a.test]"),
+         DELEGATING("a.test, b.test"), AVOIDS},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const int code = refusal_of(rows[i].stored, rows[i].sent);
+
+        if (code != rows[i].code)
+            fail_msg("row %zu: %d", i, code);
+    }
+}
+
 #define DENY_IN(ns, name, rule)                                                                    \
     "---\napiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: " name     \
     ", namespace: " ns "}\nspec: {action: DENY, rules: [{" rule "}]}\n"

@@ -92,11 +92,20 @@
         "hosts: ['*']}]}")
 #define AT_M ROUTE("r", "hosts: [a.test], gateways: [m]", "host: web")
 
+#define IN_SUBSET                                                                                  \
+    NET("DestinationRule", "d",                                                                    \
+        "{host: api.test, subsets: [{name: s, trafficPolicy: {tls: {mode: SIMPLE}}}]}")
+#define TO_SUBSET      OUTSIDE("route: [{destination: {host: api.test, subset: s}}]")
+#define DELEGATING     HTTP("g", AT_G, "{delegate: {name: d}}")
+#define DELEGATE(rule) NET("VirtualService", "d", "{http: [{" rule "}]}")
+
 /* `stored` is older. `harmless` is similar to `unsafe`, and is accepted. */
 static const struct row {
     enum finding_code code;
     const char *stored, *unsafe, *harmless;
 } rows[] = {
+    {FIND_UNKNOWN_HOST, API("HTTP"), TLS_TO("*.test", "SIMPLE"), TLS_TO("*.test", "SIMPLE") CLOSED},
+    {FIND_NO_EFFECT, API("HTTP"), IN_SUBSET, IN_SUBSET TO_SUBSET},
     {FIND_NEVER_MATCHES, "", DENY("to: [{operation: {methods: [DELTE]}}]"),
      DENY("to: [{operation: {methods: [delete, REFRESH]}}]")},
     {FIND_NEVER_MATCHES, "", WEB("{match: [{uri: {prefix: admin}}], " FORBID "}"),
@@ -210,7 +219,7 @@ static const struct row {
     {FIND_WARNING, RESTRICTED, ROUTE("r", AT_G, "host: web"),
      ROUTE("r", AT_G, "host: web") CLOSED_WEB},
     {FIND_WARNING, RESTRICTED INNER, AT_M, AT_M AT_PORTS("own", "81")},
-    {FIND_NO_EFFECT, API("HTTP") TLS_TO("*.test", "SIMPLE"),
+    {FIND_NO_EFFECT, API("HTTP") WILD TLS_TO("*.test", "SIMPLE"),
      TRAFFIC("e", "loadBalancer: {simple: RANDOM}"), TRAFFIC("e", "tls: {mode: DISABLE}")},
     {FIND_WARNING, "", WEB("{headers: {request: {remove: ['x-auth-*']}}, " TO_WEB "}"),
      WEB("{" TO_WEB "}")},
@@ -485,6 +494,9 @@ TEST(a_change_that_makes_another_document_unsafe_is_refused)
         {FIND_NO_AUTHENTICATION, TOKENS(FOR("web")), DENY(CLAIMS("values")), TOKENS(FOR("db"))},
         {FIND_UNKNOWN_HOST, API("HTTP"), ORIGINATE(""), NULL},
         {FIND_UNKNOWN_HOST, API("HTTP"), OUTSIDE(FORBID), NULL},
+        {FIND_NO_EFFECT, TO_SUBSET, API("HTTP") IN_SUBSET, NULL},
+        {FIND_WARNING, DELEGATE("directResponse: {status: 200}"), RESTRICTED DELEGATING,
+         DELEGATE(TO_WEB)},
         {FIND_UNKNOWN_HOST, CLOSED, ORIGINATE(""), NULL},
         {FIND_ANY_ADDRESS, "", ENTRY("e", "TCP", "resolution: NONE"), CLOSED},
         {FIND_SELECTOR_CONFLICT, PEER("z", MODE("STRICT")), PEER("p", MODE("STRICT")),
@@ -581,6 +593,44 @@ TEST(a_protection_that_takes_too_long_to_check_is_refused)
                                 .p),
                   encrypts ? FIND_LIMIT : 0);
     buf_done(&list);
+    stop(&s);
+}
+
+/* Each rule is compared with each host and port of the entry. */
+TEST(a_change_is_refused_if_the_other_documents_take_too_long_to_check)
+{
+    struct server s;
+    struct buf hosts, ports;
+    struct arena *a = &s.docs.arena;
+
+    start(&s, "");
+    buf_init(&hosts, SIZE_MAX);
+    buf_init(&ports, SIZE_MAX);
+    for (unsigned i = 0; i < 250; i++)
+        buf_printf(&hosts, "h%u.test, ", i);
+    for (unsigned i = 0; i < 250; i++)
+        buf_printf(&ports, "{number: %u, name: p%u, protocol: HTTP}, ", i + 1, i);
+    store(&s,
+          arena_printf(a, NET("ServiceEntry", "e", "{hosts: [%s], resolution: DNS, ports: [%s]}"),
+                       buf_cstr(&hosts), buf_cstr(&ports))
+              .p,
+          1000);
+    for (unsigned i = 0; i < 800; i++) {
+        if (i == 700)
+            CHECK_INT(apply(&s, MESH("")), 0);
+        store(&s,
+              arena_printf(a,
+                           NET("DestinationRule", "d%u",
+                               "{host: h%u.test, trafficPolicy: {tls: {mode: SIMPLE}}}"),
+                           i, i % 250)
+                  .p,
+              1000);
+    }
+    CHECK_INT(apply(&s, MESH("")), FIND_LIMIT);
+    CHECK(has_problem(&s));
+    CHECK_INT(take_away(&s, NET("DestinationRule", "d0", "{host: h0.test}")), 0);
+    buf_done(&hosts);
+    buf_done(&ports);
     stop(&s);
 }
 
