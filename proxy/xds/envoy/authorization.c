@@ -120,24 +120,40 @@ static bool is_of_partner(const struct listener *l, enum attribute a)
     return attribute_scope(a) == SCOPE_PEER && l->tls && l->tls->client != TLS_CLIENT_MESH;
 }
 
-static void fill_unbelieved(struct msg m)
+/* Returns the ValueMatcher for what screen.c has noted. */
+static struct msg match_note(struct msg m, const char *key)
 {
     m = msg_at(m, "sourced_metadata.metadata_matcher");
     msg_word(m, "filter", ENVOY_METADATA);
-    msg_word(m, "path[].key", ENVOY_UNBELIEVED);
-    msg_bool(m, "value.present_match", true);
+    msg_word(m, "path[].key", key);
+    return msg_at(m, "value");
 }
 
-/* At a service, Envoy takes remote_ip from the x-forwarded-for of any member. */
-static void fill_client_of_service(struct msg m, const struct cidr *subnet)
+static void fill_client_behind_proxy(struct msg m, const struct cidr *subnet)
+{
+    char bits[1 + 8 * sizeof(subnet->base.ip)] = {(char)('0' + subnet->base.family)};
+
+    for (unsigned i = 0; i < subnet->bits; i++)
+        bits[1 + i] = subnet->base.ip[i / 8] & (0x80u >> i % 8) ? '1' : '0';
+    msg_text(match_note(m, ENVOY_CLIENT), "string_match.prefix",
+             arena_str(m.arena, (struct str){bits, 1u + subnet->bits}));
+}
+
+/* At a service, Envoy takes remote_ip from the last entry in the x-forwarded-for of any member. */
+static void fill_client_of_service(struct msg m, const struct listener *l,
+                                   const struct cidr *subnet)
 {
     struct msg named = msg_at(m, "or_ids.ids[].and_ids"),
                direct = msg_at(m, "or_ids.ids[].and_ids");
 
-    fill_unbelieved(msg_at(named, "ids[].not_id"));
+    msg_bool(match_note(msg_at(named, "ids[].not_id"), ENVOY_UNBELIEVED), "present_match", true);
     envoy_subnet(msg_at(named, "ids[].remote_ip"), subnet);
-    fill_unbelieved(msg_at(direct, "ids[]"));
+    msg_bool(match_note(msg_at(direct, "ids[]"), ENVOY_UNBELIEVED), "present_match", true);
     envoy_subnet(msg_at(direct, "ids[].direct_remote_ip"), subnet);
+    if (l->trusted_proxy_count == 0)
+        return;
+    msg_bool(match_note(msg_at(named, "ids[].not_id"), ENVOY_CLIENT), "present_match", true);
+    fill_client_behind_proxy(msg_at(m, "or_ids.ids[]"), subnet);
 }
 
 /* False: Envoy has nothing for this attribute. */
@@ -159,7 +175,7 @@ static bool fill_value(struct msg m, const struct listener *l, const struct cond
                                                     : c->attribute.name,
                    p->kind, p->text);
     else if (a == ATTRIBUTE_DOWNSTREAM_REMOTE_IP && l->kind == LISTENER_INBOUND)
-        fill_client_of_service(m, &p->subnet);
+        fill_client_of_service(m, l, &p->subnet);
     else if (a == ATTRIBUTE_DOWNSTREAM_REMOTE_IP)
         envoy_subnet(msg_at(m, "remote_ip"), &p->subnet);
     else if (a == ATTRIBUTE_DOWNSTREAM_DIRECT_REMOTE_IP)

@@ -23,6 +23,7 @@
 #define ENVOY_RULE          "rule"       /* of a route: the name of its rule */
 #define ENVOY_PEER          "peer"       /* the URI in the client's certificate */
 #define ENVOY_UNBELIEVED    "unbelieved" /* set if the caller of a service may not name a client */
+#define ENVOY_CLIENT        "client"     /* of a service, behind a listed proxy: family and bits */
 #define ENVOY_NETWORK       "network"    /* the IPv4 address of a service's client, or its /64 */
 #define ENVOY_FIELD         "field "     /* before a header's name: the list of its values */
 #define ENVOY_JOINED        "joined "    /* the same: their text with commas, if it is repeated */

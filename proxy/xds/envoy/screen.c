@@ -94,13 +94,29 @@ static const char addresses_code[] =
     "  return tls and (gateways[tls:uriSanPeerCertificate()[1] or ''] or\n"
     "                  is_proxy(ip_of(info:downstreamDirectRemoteAddress())))\n"
     "end\n"
-    "local function read_client(note, info, is_named)\n"
-    "  local is_believed = is_named and may_name_client(info)\n"
-    "  if is_named and not is_believed then note('" ENVOY_UNBELIEVED "', 'yes') end\n"
+    "local function client_behind(forwarded)\n"
+    "  local ips, client = {}, nil\n"
+    "  for item in forwarded:gmatch('[^, ]+') do\n"
+    "    ips[#ips + 1] = item:match('^%[([%x:.]+)%]') or item:match('^%d+%.%d+%.%d+%.%d+') or\n"
+    "                    item:match('^%x*:[%x:.]+$') or false\n"
+    "  end\n"
+    "  if not (ips[#ips] and is_proxy(ips[#ips])) then return end\n"
+    "  if hops > 0 then return ips[#ips - hops] end\n"
+    "  for i = #ips - 1, 1, -1 do\n"
+    "    client = ips[i] or client\n"
+    "    if not (ips[i] and is_proxy(client)) then break end\n"
+    "  end\n"
+    "  return client\n"
+    "end\n"
+    "local function read_client(note, info, forwarded)\n"
+    "  local is_believed = forwarded and may_name_client(info)\n"
+    "  local client = is_believed and proxies[1] and client_behind(forwarded)\n"
+    "  if forwarded and not is_believed then note('" ENVOY_UNBELIEVED "', 'yes') end\n"
+    "  if client then note('" ENVOY_CLIENT "', bits_of(client)) end\n"
     "  if reads_network then\n"
     "    local at = is_believed and info:downstreamRemoteAddress()\n"
     "    at = at or info:downstreamDirectRemoteAddress()\n"
-    "    note('" ENVOY_NETWORK "', bits_of(ip_of(at)):sub(1, 65))\n"
+    "    note('" ENVOY_NETWORK "', bits_of(client or ip_of(at)):sub(1, 65))\n"
     "  end\n"
     "  return is_believed\n"
     "end\n";
@@ -358,6 +374,7 @@ static void add_believed(const struct translator *t, struct buf *b, const struct
 {
     const bool is_gateway = l->kind == LISTENER_GATEWAY;
 
+    buf_printf(b, "local hops = %u\n", l->trusted_hops);
     add_flag(b, "has_members", has_members(l));
     add_flag(b, "trusts_all", l->trusted_hops > 0 && l->trusted_proxy_count == 0);
     add_string(b, "local gateways, proxies = {}, {}\nfor name in (",

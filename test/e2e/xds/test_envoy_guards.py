@@ -176,6 +176,48 @@ def test_a_service_knows_the_visitor_from_gateways_only(m, clean, name):
     assert [m.control.http(f"http://{m[edge].ip4}/").status for edge in GATEWAYS] == [200, 429]
 
 
+@pytest.mark.parametrize("name, hops", [("agent", 0), ("agent", 2), ("envoy", 0), ("envoy", 2)])
+def test_a_service_knows_the_visitor_behind_a_listed_proxy(m, clean, name, hops):
+    topology = {"trustedProxies": [f"{m['visitor'].ip4}/32", "198.51.100.0/24"], "numTrustedProxies": hops}
+    rule = {"from": [{"source": {"remoteIpBlocks": ["192.0.2.0/28", "2001:db8::/32"]}}]}
+    policy = {"selector": {"matchLabels": {"app": name}}, "action": "DENY", "rules": [rule]}
+    mesh = document("MeshConfig", "default", {"defaultConfig": {"gatewayTopology": topology}})
+    m.apply(plain_gateway(name) + mesh + document("AuthorizationPolicy", "one", policy))
+    for clients, status in ("192.0.2.7", 403), ("2001:db8::7", 403), ("192.0.2.7, 192.0.2.99", 200):
+        fields = [f"x-forwarded-for: {clients}, 198.51.100.1"]
+        assert ask(m, "agent-edge", 80, fields=fields)[0] == status, clients
+
+
+def test_a_route_that_refuses_takes_other_spellings(m, clean):
+    rules = [
+        {"match": [{"uri": uri}], "directResponse": {"status": 403}}
+        for uri in ({"prefix": "/admin/"}, {"exact": "/a.b"}, {"regex": "^/key[0-9]"})
+    ]
+    spec = {
+        "hosts": ["a.test"],
+        "gateways": ["plain"],
+        "http": [*rules, {"route": [{"destination": {"host": "agent"}}]}],
+    }
+    base = document("MeshConfig", "default", {"pathNormalization": {"normalization": "BASE"}})
+    m.apply(plain_gateway() + base + document("VirtualService", "refusing", spec))
+    refused = "//admin/ /admin%2Fx /x%2F..%2FAdmin/ /admin;x/y /;x/admin/ /%2Fa.b /a.b;x //key1 /x%2f..%5cKey1"
+    for paths, status in (refused, 403), ("/admin //admins/ /x%2Fadmin/ //a.bc //axb //key12 //x/key1", 200):
+        for path in paths.split():
+            assert [ask(m, edge, 80, path=path)[0] for edge in GATEWAYS] == [status, status], path
+
+
+def test_a_client_does_not_choose_the_name_that_an_outside_server_must_have(m, clean):
+    files = {"CERT": str(m.control.dir / "own.crt"), "KEY": str(m.control.dir / "own.key")}
+    m["visitor"].app("outside", 8443, APP, NAME="outside", **files)
+    for host, asked, status in ("api.site.test", "other.test", 200), ("api.test", "evil.site.test", 503):
+        port = {"number": 80, "name": "http", "protocol": "HTTP", "targetPort": 8443}
+        entry = {"hosts": [host], "ports": [port], "resolution": "STATIC", "endpoints": [{"address": m["visitor"].ip4}]}
+        tls = {"mode": "SIMPLE", "caCertificates": files["CERT"]}
+        rule = document("DestinationRule", "api", {"host": host, "trafficPolicy": {"tls": tls}})
+        m.apply(plain_gateway(host) + document("ServiceEntry", "api", entry) + rule)
+        assert [ask(m, edge, 80, host=asked)[0] for edge in GATEWAYS] == [status, status]
+
+
 @pytest.mark.parametrize("is_listed", [True, False])
 def test_hops_count_only_for_a_listed_proxy(m, clean, is_listed):
     proxies = ["2001:db8::/32", *[f"{m['visitor'].ip4}/32" if is_listed else "198.51.100.0/24"] * 2]
