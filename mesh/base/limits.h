@@ -56,7 +56,12 @@
 /* Limit (HTTP): Size of the trailers in HTTP/1.1.
  * If exceeded: 431 for a request, 502 for a response. */
 #define LIMIT_TRAILER_BYTES (8u << 10)
-/* Limit (HTTP): Size of the input that is discarded after the last response, within
+/* Limit (HTTP): Time in which the rest of a request is read and discarded after an early response in
+ * HTTP/1.1, if the client pauses for no more than LIMIT_DISCARD_PAUSE_MS.
+ * If exceeded: The connection is closed. */
+#define LIMIT_DISCARD_MS       30000
+#define LIMIT_DISCARD_PAUSE_MS 5000
+/* Limit (HTTP): Size of other input that is discarded after the last response, within
  * LIMIT_LINGER_MS.
  * If exceeded: The connection is closed. */
 #define LIMIT_LINGER_BYTES (256u << 10)
@@ -69,9 +74,9 @@
 /* Limit (HTTP): Time to receive the request headers, from their first byte.
  * If exceeded: 408, and the connection is closed. */
 #define LIMIT_HEAD_MS 10000
-#define LIMIT_BODY_MS        10000
-/* Limit (HTTP): Minimum bytes per second of a request body of known length at a gateway, measured
- * over LIMIT_BODY_MS.
+#define LIMIT_BODY_MS 60000
+/* Limit (HTTP): Minimum bytes per second at which a connection to a gateway sends request bodies of
+ * known length, all streams together. It may pause or fall behind by LIMIT_BODY_MS.
  * If exceeded: 408, and the connection or HTTP/2 stream is closed. */
 #define LIMIT_BODY_BYTES_PER_S 240
 /* Limit (HTTP): Idle time of a keep-alive connection. If exceeded: It is closed. */
@@ -111,7 +116,7 @@
 #define LIMIT_H2_EARLY_RESET_MS 50
 #define LIMIT_H2_RESETS_PER_S 40          /* and for good */
 /* Limit (HTTP): HTTP/2: time for the rest of a request after an early response. Without a length,
- * the rest may have LIMIT_H2_STOP_BYTES, unless the status is 413.
+ * the rest may have LIMIT_H2_STOP_BYTES, unless the status is 300 or above.
  * If exceeded: RST_STREAM with NO_ERROR. */
 #define LIMIT_H2_STOP_MS 1000
 #define LIMIT_H2_STOP_BYTES   (32u << 10) /* of it, where no length was said: stopped at once */

@@ -234,6 +234,7 @@ void http_head_copy(struct http_head *to, const struct http_head *from, struct a
     to->method = copy(a, from->method);
     to->scheme = copy(a, from->scheme);
     to->authority = copy(a, from->authority);
+    to->spelled_authority = copy(a, from->spelled_authority);
     to->opaque_authority = copy(a, from->opaque_authority);
     to->path = copy(a, from->path);
     to->reason = copy(a, from->reason);

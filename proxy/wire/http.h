@@ -52,6 +52,7 @@ struct http_head {
     bool is_framed;            /* response that opens a tunnel: it has announced a body, or has the status 204 */
     struct str method, scheme, authority,
         path;        /* request; path holds the query; authority lower case, as sent otherwise */
+    struct str spelled_authority; /* as the client wrote it, if that has capitals; else empty */
     struct str opaque_authority; /* of a gRPC call by HTTP/2, if it is not host[:port]; the codec leaves `authority` empty */
     unsigned status; /* response */
     unsigned reason_status; /* `reason` is written while the status is this one */
@@ -106,6 +107,19 @@ struct str http_host_port(struct str authority); /* with its colon: ":80"; empty
 /* host[:port], made lower case in place; a colon without digits is cut. Of RFC 3986's reg-name only what a DNS name or a
  * service may hold: letters, digits, '-', '.', '_', '~'. `*out` lies in `p`. NULL, or what is wrong with it. */
 const char *http_check_authority(char *p, size_t n, struct str *out);
+/* Keep the client's spelling of an authority that http_check_authority has made `checked` of. */
+static inline void http_note_authority(struct http_head *h, struct str sent, struct str checked)
+{
+    if (!str_starts(sent, checked))
+        h->spelled_authority = str_sub(sent, 0, checked.n);
+}
+/* The authority to forward. Rules judge it in lower case, but a signature covers its spelling. */
+static inline struct str http_forwarded_authority(const struct http_head *h)
+{
+    const struct str spelled = h->spelled_authority;
+
+    return spelled.n > 0 && str_eq_nocase(spelled, h->authority) ? spelled : h->authority;
+}
 static inline bool http_is_target_char(char c) /* of a request target */
 {
     return c > 0x20 && c < 0x7f && c != '#';

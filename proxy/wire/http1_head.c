@@ -481,9 +481,12 @@ static const char *apply_host(struct http_head *h, const struct facts *facts)
     copy = arena_alloc(h->arena, facts->host.n + 1);
     memcpy(copy, facts->host.p, facts->host.n);
     why = http_check_authority(copy, facts->host.n, &authority);
-    if (!why && h->authority.n == 0)
+    if (why)
+        return why;
+    if (h->authority.n == 0)
         h->authority = authority;
-    return why;
+    http_note_authority(h, facts->host, authority);
+    return NULL;
 }
 
 _Static_assert(LIMIT_HEADERS == 100, "a message names the limit");

@@ -276,9 +276,9 @@ enum state http1_take_request(struct http1 *c)
     c->codec.requests++;
     c->codec.streams = 1;
     c->stall_ms = http1_now_ms(c);
-    c->pace = (struct pace){c->stall_ms, 0};
-    http1_wake_by(c, c->codec.refuses_slow && p->s.in_head.framing == HTTP_BODY_LENGTH ? pace_due_ms(&c->pace)
-                                                                                      : c->stall_ms + LIMIT_WRITE_STALL_MS);
+    c->pace = (struct pace){.at_ms = c->stall_ms};
+    http1_wake_by(c, c->stall_ms + (c->codec.refuses_slow && p->s.in_head.framing == HTTP_BODY_LENGTH ? PACE_LOOK_MS
+                                                                                                      : LIMIT_WRITE_STALL_MS));
     head_done(c, &p->s.in_head);
     if (asks_for_h2c(c, &p->s.in_head)) {
         c->upgraded = true;
@@ -419,6 +419,7 @@ static size_t take_body(struct http1 *c, uint64_t max)
         return 0;
     bytes_move(&s->in, &c->in, n);
     s->in_body_bytes += n;
+    c->pace.bytes += n;
     stream_note(s, STREAM_NOTE_DATA);
     return n;
 }

@@ -87,11 +87,11 @@ static char *put_fields(char *at, const char *end, const struct http_field *f, s
 static char *put_target(char *at, const struct http_head *h)
 {
     if (http_is_connect(h))
-        return str_put(at, h->authority);
+        return str_put(at, http_forwarded_authority(h));
     if (h->target == HTTP_TARGET_PATH || !h->keeps_form)
         return str_put(at, h->path);
     at = str_put(at, http1_url_start(h->target));
-    at = str_put(at, h->authority);
+    at = str_put(at, http_forwarded_authority(h));
     return str_eq(h->path, STR("*")) ? at : str_put(at, h->path);
 }
 
@@ -102,7 +102,7 @@ static char *put_start(char *at, const struct http_head *h, bool is_request)
         *at++ = ' ';
         at = put_target(at, h);
         at = str_put(at, STR(" HTTP/1.1\r\nhost: "));
-        at = str_put(at, h->authority);
+        at = str_put(at, http_forwarded_authority(h));
         return str_put(at, STR("\r\n"));
     }
     at = h->is_icy ? str_put(at, STR("ICY ")) : str_put(at, STR("HTTP/1.1 "));
@@ -258,6 +258,7 @@ static void op_send_head(struct stream *s, const struct http_head *h, bool end)
         return;
     }
     if (c->codec.is_server && h->status < 200) {
+        s->out_continued |= h->status == 100;
         if (s->in_head.version == 11) {
             f = (struct framing){.kind = HTTP_BODY_NONE};
             write_head(c, h, &f);

@@ -231,9 +231,9 @@ static void check_stop(struct http2 *c, struct http2_stream *h, int64_t now, int
 /* False: the body came too slowly, the stream is over. */
 static bool check_pace(struct http2 *c, struct http2_stream *h, int64_t now, int64_t *next)
 {
-    if (h->pace.since_ms == 0 || h->s.in_ended || h->released)
+    if (!h->is_paced || h->s.in_ended || h->released)
         return true;
-    if (!pace_keep(&h->pace, &h->s, now)) {
+    if (pace_is_slow(&c->pace, &h->s)) {
         if (h->s.out_head_sent) {
             (void)nghttp2_submit_rst_stream(c->session, NGHTTP2_FLAG_NONE, h->id, NGHTTP2_CANCEL);
             http2_detach(h, STREAM_RESET_TIMEOUT);
@@ -242,7 +242,7 @@ static bool check_pace(struct http2 *c, struct http2_stream *h, int64_t now, int
         }
         return false;
     }
-    due(next, pace_due_ms(&h->pace));
+    due(next, now + PACE_LOOK_MS);
     return true;
 }
 
@@ -260,6 +260,7 @@ static void check_stalls(struct http2 *c, int64_t now, int64_t *next)
         over(c, STREAM_RESET_TIMEOUT);
         return;
     }
+    pace_count(&c->pace, now);
     for (; h; h = after) {
         after = h->next;
         check_stop(c, h, now, next);

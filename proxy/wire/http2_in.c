@@ -363,17 +363,16 @@ static int on_frame_recv(nghttp2_session *session, const nghttp2_frame *f, void 
 }
 
 /* Of a body that nobody wants. A client that was answered gets no more credit for it, and not for long: then it is told to
- * stop. */
+ * stop. One that was refused gets credit until then, since it may read the status only while it can send. */
 static void drop(struct http2 *c, struct http2_stream *h, int32_t id, size_t n)
 {
-    if (!h || h->stop_ms == 0) {
+    if (!h || h->stop_ms == 0 || h->is_refused) {
         (void)nghttp2_session_consume(c->session, id, n);
         return;
     }
     (void)nghttp2_session_consume_connection(c->session, n);
     h->dropped += n;
-    if (h->dropped > LIMIT_H2_STOP_BYTES && h->s.in_head.framing != HTTP_BODY_LENGTH &&
-        !h->is_too_large) /* see stop_soon */
+    if (h->dropped > LIMIT_H2_STOP_BYTES && h->s.in_head.framing != HTTP_BODY_LENGTH)
         http2_stop(c, h);
 }
 
@@ -399,6 +398,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     else
         bytes_share(&h->s.in, &c->in, (size_t)((const char *)data - front.p), n);
     h->s.in_body_bytes += n;
+    c->pace.bytes += n;
     h->held += n;
     (void)nghttp2_session_consume_connection(session, n);
     stream_note(&h->s, STREAM_NOTE_DATA);

@@ -210,8 +210,8 @@ static bool is_long(const struct http2 *c, const struct http2_stream *h)
  * the end of the answer and the word to stop come together: curl 7.88 waits for ever between them. */
 static void stop_soon(struct http2 *c, struct http2_stream *h)
 {
-    /* After 413 curl ends its upload by itself, and an immediate reset would hide the status. */
-    if (h->is_tunnel || (is_long(c, h) && !h->is_too_large)) {
+    /* After a refusal curl ends its upload by itself, and an immediate reset would hide the status. */
+    if (h->is_tunnel || (is_long(c, h) && !h->is_refused)) {
         http2_stop(c, h);
         return;
     }
@@ -318,6 +318,7 @@ static void send_response_head(struct http2 *c, struct http2_stream *h, const st
     put_pair(&f, STR(":status"), str_of_uint(head->status == 101 && accepts ? 200 : head->status, status));
     put_all(&f, head->fields, head->count, h->is_tunnel);
     if (head->status < 200 && !accepts) {
+        h->s.out_continued |= head->status == 100;
         rc = nghttp2_submit_headers(c->session, NGHTTP2_FLAG_NONE, h->id, NULL, f.at, f.count, NULL);
     } else {
         if (!accepts && head->status != 204)
@@ -365,7 +366,7 @@ static void put_pseudo(struct fields *f, struct http2_stream *h, const struct ht
     if (!is_connect)
         put_pair(f, STR(":scheme"), io_is_encrypted(&h->c->codec.io) ? STR("https") : STR("http"));
     if (head->authority.n > 0) /* HTTP/1.0 may have none */
-        put_pair(f, STR(":authority"), head->authority);
+        put_pair(f, STR(":authority"), http_forwarded_authority(head));
     if (!is_connect)
         put_pair(f, STR(":path"), head->path);
     if (!h->is_tunnel || is_connect)
@@ -410,7 +411,7 @@ static void op_send_head(struct stream *s, const struct http_head *head, bool en
 
     if (s->out_head_sent)
         return;
-    h->is_too_large = head->status == 413;
+    h->is_refused = head->status >= 300;
     if (c->codec.is_server)
         send_response_head(c, h, head, end);
     else

@@ -48,14 +48,14 @@ struct http2_stream {
     uint64_t received;       /* of the body, including what was dropped */
     size_t held;             /* bytes of s.in whose credit was not given back */
     struct window window;    /* of its input */
-    struct pace pace;
     int64_t moved_ms;        /* when `out` last moved, or began to wait */
     int64_t stop_ms;         /* server: answered early and let go; then the peer is told to stop. 0: not so */
     size_t dropped;          /* of the body since then */
     uint8_t informational;
     bool is_head;            /* of the request's method: the answer has no body */
     bool is_tunnel;          /* it was asked for as one */
-    bool is_too_large;       /* it was answered with 413 */
+    bool is_paced;           /* its body must not come too slowly */
+    bool is_refused;         /* it was answered with a redirect or an error */
     bool has_cookie;         /* the head that arrives has one */
     bool in_trailers, out_end, deferred, is_full;
     bool released;           /* nobody has it: not yet, or its owner is gone and the last bytes are not */
@@ -74,6 +74,7 @@ struct http2 {
     struct bytes in, out;  /* being fed; made, for the io */
     struct bucket frames, resets;
     struct window_group windows;
+    struct pace pace;
     int64_t widest;        /* credit that the peer gave a stream beyond its initial window; taken before it changes that */
     uint64_t refused;      /* by http2_refuse_stream */
     uint32_t streams_max;

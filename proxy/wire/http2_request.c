@@ -55,6 +55,7 @@ static void settle_authority(struct http2_stream *h)
         else
             http2_is_bad(h, 400, "malformed authority");
     }
+    http_note_authority(head, head->authority, checked);
     head->authority = checked;
 }
 
@@ -177,8 +178,8 @@ void http2_request_done(struct http2 *c, struct http2_stream *h, bool ended)
     http2_reward(&c->frames, WINDOW_WORTH);
     stream_note(&h->s, STREAM_NOTE_HEAD);
     if (c->codec.refuses_slow && head->framing == HTTP_BODY_LENGTH && !ended) {
-        h->pace.since_ms = http2_now_ms(c);
-        http2_wake_by(c, pace_due_ms(&h->pace));
+        h->is_paced = true;
+        http2_wake_by(c, http2_now_ms(c) + PACE_LOOK_MS);
     }
     if (ended)
         http2_end_in(h);

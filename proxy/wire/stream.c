@@ -62,23 +62,21 @@ void stream_free(struct stream *s)
 
 /* ---- slow bodies ---- */
 
-#define PACE_BYTES ((uint64_t)LIMIT_BODY_BYTES_PER_S * LIMIT_BODY_MS / 1000)
-
-int64_t pace_due_ms(const struct pace *p)
+void pace_count(struct pace *p, int64_t now_ms)
 {
-    return p->since_ms + LIMIT_BODY_MS;
+    const int64_t passed_ms = MIN(now_ms - p->at_ms, PACE_LOOK_MS); /* none was awaited before */
+    const int64_t earned_ms = (int64_t)(p->bytes * 1000 / LIMIT_BODY_BYTES_PER_S);
+    const int64_t behind_ms = MAX(p->behind_ms + passed_ms - earned_ms, 0);
+
+    *p = (struct pace){.at_ms = now_ms, .behind_ms = MIN(behind_ms, LIMIT_BODY_MS)};
 }
 
-bool pace_keep(struct pace *p, const struct stream *s, int64_t now_ms)
+bool pace_is_slow(const struct pace *p, struct stream *s)
 {
-    bool waits = s->in.n > 0 || (s->in_head.expect_continue && s->in_body_bytes == 0);
-
-    if (now_ms < pace_due_ms(p))
-        return true;
-    if (!waits && s->in_body_bytes - p->bytes < PACE_BYTES)
-        return false;
-    *p = (struct pace){now_ms, s->in_body_bytes};
-    return true;
+    if (s->in.n > 0 || (s->in_head.expect_continue && !s->out_continued && s->in_body_bytes == 0))
+        s->held_up_ms = p->at_ms;
+    return p->behind_ms == LIMIT_BODY_MS &&
+           p->at_ms >= MAX(s->started_ms, s->held_up_ms) + LIMIT_BODY_MS;
 }
 
 /* ---- after the connection ---- */

@@ -80,7 +80,7 @@ def test_the_request_that_asked_is_stream_1_and_obeys_the_rules(door):
         assert answer.status == status
         if status == 200:
             told = json.loads(answer.body)
-            assert (told["method"], told["path"], told["authority"], told["version"]) == ("GET", path, "app.test", "1.1")
+            assert (told["method"], told["path"], told["authority"], told["version"]) == ("GET", path, "App.test", "1.1")
             names = dict(told["headers"])
             assert names["x-mine"] == "1" and not {"upgrade", "http2-settings", "connection"} & set(names)
         again = c.wait(c.open("GET", "/again", "app.test"))

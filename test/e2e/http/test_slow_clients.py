@@ -1,16 +1,19 @@
 """Clients that are slow, many, or both: what they hold is bounded, and the others are served."""
 
+import contextlib
 import socket
 import struct
 import threading
-import time
 
 import pytest
+from clocks import Clock
 from fixtures.documents import mesh_config
 from fixtures.http2 import ENTRY
 from fixtures.standalone import Edge, front
 from mesh import PATIENCE, free_port, wait_until
 from peers import Closed, H2Caller, Origin, Reader, ask, pattern
+
+WITH_CLOCK = "workers = 1\nshed_load = off\n"  # a request then shows that the timers have run, and a jump is no overload
 
 
 class Door(Edge):
@@ -45,8 +48,8 @@ class Door(Edge):
 def door(tmp_path):
     made = []
 
-    def make(**more):
-        made.append(Door(tmp_path, **more).start())
+    def make(env=None, **more):
+        made.append(Door(tmp_path, **more).start(**env or {}))
         return made[-1]
     yield make
     for d in made:
@@ -68,40 +71,96 @@ def served(sock, path="/"):
         return False
 
 
-def test_a_body_that_trickles_is_refused_in_time_and_one_that_flows_is_not(door):
-    d = door()
-    slow1, waits, flows = d.connect(), d.connect(), d.connect()
-    slow2 = H2Caller(d.to, timeout=PATIENCE)
-    head = "POST /up HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n%s\r\n"
-    slow1.sendall((head % (100000, "")).encode())
-    flows.sendall((head % (6000, "")).encode())
-    stream = slow2.open("POST", "/up2", "x", [("content-length", "100000")], end=False)
-    endless = slow2.open("POST", "/stream", "x", end=False)  # of no known length: it may take as long as it likes
-    waits.sendall(b"POST /chunks HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n")
-    began = time.monotonic()
-    for _ in range(12):  # 12 s: some bytes, but too few of two of them
-        time.sleep(1)
-        flows.sendall(b"x" * 500)
-        for s in (slow1,):
-            try:
-                s.sendall(b"x" * 20)
-            except OSError:
-                pass
-        if stream not in slow2.over and time.monotonic() - began < 9:
-            slow2.send(stream, b"x" * 20, end=False)
-    assert Reader(slow1).line() == "HTTP/1.1 408 Request Timeout"
-    answer = slow2.wait(stream)
-    assert answer.status == 408
-    assert Reader(flows).line() == "HTTP/1.1 200 OK"
-    waits.sendall(b"0\r\n\r\n")
-    assert Reader(waits).line() == "HTTP/1.1 200 OK"
-    slow2.send(endless, b"late")
-    assert slow2.wait(endless).json()["length"] == 4
-    for path in ("/up ", "/up2 "):
-        wait_until("its access line", lambda: [x for x in d.access_log.read_text().splitlines()
-                                               if f"POST {path}" in x and " 408 - request_overall_timeout " in x])
-    for s in (slow1, waits, flows, slow2.sock):
+class Uploads:
+    """Uploads on one connection. Each step, the next of them sends what `sizes` has for that step."""
+
+    def __init__(self, to, path, version, count, sizes):
+        self.sizes, self.left = sizes, [sum(sizes[n::count]) + 1 for n in range(count)]
+        self.h2 = H2Caller(to, timeout=PATIENCE) if version == 2 else None
+        self.sock = self.h2.sock if self.h2 else socket.create_connection(to, PATIENCE)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self.h2:
+            self.streams = [self.h2.open("POST", path, "x", [("content-length", str(n))], end=False) for n in self.left]
+        else:
+            self.sock.sendall(f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {self.left[0]}\r\n\r\n".encode())
+
+    def send(self, n, size):
+        self.left[n] -= size
+        if self.h2:
+            self.h2.send(self.streams[n], b"x" * size, end=self.left[n] == 0)
+        else:
+            self.sock.sendall(b"x" * size)
+
+    def step(self, number):
+        if number < len(self.sizes) and self.sizes[number]:
+            self.send(number % len(self.left), self.sizes[number])
+
+    def statuses(self, finishes):
+        for n, left in enumerate(self.left if finishes else []):
+            self.send(n, left)
+        with self.sock:
+            if self.h2:
+                return {self.h2.wait(stream).status for stream in self.streams}
+            return {int(Reader(self.sock).line().split()[1])}
+
+
+def test_uploads_outlast_a_bad_link_and_slow_clients_do_not(door, tmp_path):
+    clock, steps = Clock(tmp_path), 30  # of 5 s
+    d = door(clock.env, settings=WITH_CLOCK)
+    links = {
+        "outage": ([20000] + [0] * 11 + [2000] * 18, 200),
+        "late": ([0] * 10 + [2000] * 20, 200),
+        "narrow": ([1500] * steps, 200),
+        "trickle": ([100] * 12, 408),
+        "stops": ([60000], 408),
+    }
+    shapes = [(1, 1), (2, 1), (2, 90)]
+    rows = {(link, *shape): Uploads(d.to, f"/{link}", *shape, links[link][0]) for link in links for shape in shapes}
+    chunks, asks, control = d.connect(), d.connect(), d.connect()
+    h2 = H2Caller(d.to, timeout=PATIENCE)
+    endless = h2.open("POST", "/stream", "x", end=False)  # of no known length: it may take as long as it likes
+    chunks.sendall(b"POST /chunks HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n")
+    asks.sendall(b"POST /asks HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n")
+    asked = Reader(asks)
+    assert (asked.line(), asked.line()) == ("HTTP/1.1 100 Continue", "")
+    wait_until("all are forwarded", lambda: d.origin.connections == sum(count for _, _, count in rows) + 3)
+    for number in range(steps):
+        for uploads in rows.values():
+            uploads.step(number)
+        assert served(control)
+        clock.advance(5000)
+        assert served(control)
+    seen = {row: uploads.statuses(finishes=links[row[0]][1] == 200) for row, uploads in rows.items()}
+    assert seen == {row: {links[row[0]][1]} for row in rows}
+    assert asked.line() == "HTTP/1.1 408 Request Timeout"
+    chunks.sendall(b"0\r\n\r\n")
+    assert Reader(chunks).line() == "HTTP/1.1 200 OK"
+    h2.send(endless, b"late")
+    assert h2.wait(endless).json()["length"] == 4
+    wait_until("their access lines", lambda: d.access_log.read_text().count(" 408 - request_overall_timeout ") == 185)
+    for s in (chunks, asks, control, h2.sock):
         s.close()
+
+
+def test_the_rest_of_a_refused_upload_is_read_for_a_limited_time(door, tmp_path):
+    clock = Clock(tmp_path)
+    d = door(clock.env, settings=WITH_CLOCK)
+    finite, endless, control = d.connect(), d.connect(), d.connect()
+    for s, length in (finite, 7 << 22), (endless, 1 << 40):
+        s.sendall(f"POST /%00 HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n".encode())
+    for _ in range(7):
+        for s in finite, endless:
+            s.sendall(bytes(1 << 22))
+        clock.advance(4000)
+        assert served(control)
+    assert Reader(finite).line() == "HTTP/1.1 400 Bad Request"
+    for _ in range(4):
+        clock.advance(4000)
+        assert served(control)
+        with contextlib.suppress(ConnectionError):
+            endless.sendall(b"x")
+    with pytest.raises(ConnectionError):
+        endless.sendall(bytes(1 << 25))
 
 
 def test_an_address_has_as_many_connections_as_it_may(door):

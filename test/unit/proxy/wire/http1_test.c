@@ -482,7 +482,7 @@ TEST(an_early_answer_is_relayed_and_both_connections_close)
     peer_say(&r->client, STR(LONG));
     turns(r->loop, 10);
     CHECK(!r->down_over);
-    loop_advance(r->loop, LIMIT_LINGER_MS + 100);
+    loop_advance(r->loop, LIMIT_DISCARD_PAUSE_MS + 100);
     turns(r->loop, 10);
     CHECK(r->down_over);
     finish(r);

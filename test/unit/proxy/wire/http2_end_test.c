@@ -3,18 +3,18 @@
 
 /* ---- ends that are not in order ---- */
 
-/* A request with a body is answered with 403 after its first bytes. */
+/* A request with a body is answered with 200 after its first bytes. */
 static void answer_early(struct rig *r)
 {
     serving(r);
     h2_head(&r->b, 1, 0, H2_POST);
     h2_frame(&r->b, H2_DATA, 0, 1, STR("part"));
     say(r);
-    h2_reply(asked(r, 0), 403, false);
+    h2_reply(asked(r, 0), 200, false);
     h2_send(asked(r, 0), STR("no"), true);
     h2_let_go(&r->server, 0);
     go(r);
-    CHECK_INT(h2_seen(&r->raw, H2_HEADERS, 1, 0)->status, 403);
+    CHECK_INT(h2_seen(&r->raw, H2_HEADERS, 1, 0)->status, 200);
     CHECK(h2_seen(&r->raw, H2_DATA, 1, 0)->flags & H2_END_STREAM);
     CHECK(!h2_seen(&r->raw, H2_RST, 1, 0));
 }
@@ -58,18 +58,19 @@ TEST(a_long_request_is_stopped_soon_after_its_early_answer)
     finish(&r);
 }
 
-TEST(after_413_the_client_has_time_to_read_it_whatever_it_has_sent)
+TEST(after_a_refusal_the_client_has_time_to_read_it_whatever_it_has_sent)
 {
     static const char *const heads[] = {H2_POST, H2_POST "|content-length: 3000000"};
+    static const unsigned statuses[] = {308, 403, 413, 503};
     static char much[16000];
 
-    for (size_t n = 0; n < COUNT(heads); n++) {
+    for (size_t n = 0; n < COUNT(heads) * COUNT(statuses); n++) {
         struct rig r;
 
         serving(&r);
-        h2_head(&r.b, 1, 0, heads[n]);
+        h2_head(&r.b, 1, 0, heads[n % COUNT(heads)]);
         say(&r);
-        h2_reply(asked(&r, 0), 413, true);
+        h2_reply(asked(&r, 0), statuses[n / COUNT(heads)], true);
         h2_let_go(&r.server, 0);
         go(&r);
         for (int i = 0; i < 4; i++)
@@ -109,7 +110,7 @@ TEST(a_request_that_says_it_is_long_is_stopped_with_its_early_answer)
     serving(&r);
     h2_head(&r.b, 1, 0, H2_POST "|content-length: 65536");
     say(&r);
-    h2_reply(asked(&r, 0), 403, true);
+    h2_reply(asked(&r, 0), 200, true);
     h2_let_go(&r.server, 0);
     go(&r);
     end = h2_seen(&r.raw, H2_HEADERS, 1, 0);
