@@ -212,8 +212,7 @@ static void fill_rewrite(struct vhost_builder *v, const struct object *o, const 
             compile_object_name(v->b, o);
 }
 
-static void fill_redirect(struct arena *a, const struct http_redirect *from, uint16_t used_port,
-                          struct route *r)
+static void fill_redirect(struct arena *a, const struct http_redirect *from, struct route *r)
 {
     struct route_redirect *to = &r->redirect;
 
@@ -223,8 +222,8 @@ static void fill_redirect(struct arena *a, const struct http_redirect *from, uin
     to->authority = arena_str(a, from->authority);
     if (from->has_port)
         to->port = (uint16_t)from->port;
-    else if (from->has_derive_port && from->derive_port == REDIRECT_PORT_FROM_REQUEST)
-        to->port = used_port;
+    else if (from->has_derive_port)
+        to->implied_port = from->derive_port == REDIRECT_PORT_FROM_REQUEST ? IMPLIED_PORT_OF_REQUEST : IMPLIED_PORT_OF_SCHEME;
     if (from->uri.n) {
         to->kind = PATH_WHOLE;
         to->path = arena_str(a, from->uri);
@@ -381,7 +380,7 @@ void compile_action(struct vhost_builder *v, const struct object *o, const struc
         fill_rewrite(v, o, rule->rewrite, r);
     fill_rule_headers(a, compile_site_prefix(a, o, rule), rule, r);
     if (rule->redirect)
-        fill_redirect(a, rule->redirect, port, r);
+        fill_redirect(a, rule->redirect, r);
     if (rule->direct_response)
         fill_answer(a, rule->direct_response, r);
     if (rule->fault)

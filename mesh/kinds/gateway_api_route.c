@@ -369,7 +369,7 @@ static const struct field retry_fields[] = {
      .flags = FIELD_BOUNDED, GWAPI_FREE, .meaning = "Tries after the first one; 2 when not given."},
     {"backoff", FIELD_DURATION, SCHEMA_AT(gwapi_retry, backoff_ns),
      .flags = FIELD_ZERO | FIELD_WHOLE_UNITS, GWAPI_FREE,
-     .meaning = "Base of the growing pause between tries."},
+     .meaning = "Least pause between tries, which grows to ten times as much."},
 };
 static SCHEMA(retry_schema, "HTTPRouteRetry", gwapi_retry, retry_fields);
 

@@ -211,7 +211,8 @@ static const struct field redirect_fields[] = {
      .flags = FIELD_BOUNDED, .oneof = "redirect_port", .editor = EDITOR_FREE,
      .meaning = "New port; 0 is as when none is given."},
     {"derivePort", FIELD_ENUM, SCHEMA_HAS(http_redirect, derive_port), .values = derive_port_values,
-     .oneof = "redirect_port", .editor = EDITOR_FREE, .meaning = "Where the port comes from."},
+     .oneof = "redirect_port", .editor = EDITOR_FREE,
+     .meaning = "Where the port comes from. Without this and port, the request's stays unless scheme or authority changes it."},
     {"scheme", FIELD_STRING, SCHEMA_AT(http_redirect, scheme), .editor = EDITOR_FREE,
      .meaning = "http or https."},
     {"redirectCode", FIELD_UINT32, SCHEMA_AT(http_redirect, code), SCHEMA_BOUNDS(300, 399),
@@ -282,7 +283,7 @@ static const struct field retry_fields[] = {
      .def = 1, .editor = EDITOR_FREE,
      .meaning = "Avoid endpoints that were tried; when not given, consistentHash keeps to its own."},
     {"backoff", FIELD_DURATION, SCHEMA_AT(http_retry, backoff_ns), .editor = EDITOR_FREE,
-     .meaning = "Base of the growing pause between tries; 25ms when not given."},
+     .meaning = "Least pause between tries, which grows to ten times as much. When not given, it is random and at first below 25ms."},
 };
 SCHEMA(http_retry_schema, "HTTPRetry", http_retry, retry_fields);
 

@@ -3,8 +3,10 @@
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "proxy/auth/variants.h"
 #include "proxy/http/edge_headers.h"
 #include "proxy/http/exchange.h"
+#include "proxy/http/route_headers.h"
 #include "proxy/telemetry/attributes.h"
 
 /* ---- edits ---- */
@@ -43,12 +45,18 @@ static void edit(const struct stream_info *s, const struct header_edits *e,
     }
 }
 
+/* Is it a gateway that has written the headers about the client, and not a proxy before it? */
+static bool has_named_client(const struct stream_info *s)
+{
+    return s->client->kind == LISTENER_GATEWAY &&
+           !edge_trusts_peer(s->listener, &s->client->remote);
+}
+
 /* Edit a request. A header that is removed or set must not arrive in another spelling. */
 static void edit_request_headers(const struct stream_info *s, const struct header_edits *e,
                                  struct http_head *h)
 {
-    const bool has_written = e->add_count > 0 && s->client->kind == LISTENER_GATEWAY &&
-                             !edge_trusts_peer(s->listener, &s->client->remote);
+    const bool has_written = e->add_count > 0 && has_named_client(s);
 
     for (size_t i = 0; i < e->remove_count; i++)
         edge_drop_spellings_of(h, e->remove[i]);
@@ -97,16 +105,12 @@ static enum outcome rewrite_path(const struct stream_info *s, const struct route
     enum outcome why = OUTCOME_NONE;
     struct buf b;
 
-    if (r->kind == PATH_KEEP)
-        return OUTCOME_NONE;
     buf_init(&b, LIMIT_HEAD_BYTES);
     if (put_path(&b, r->kind, r->path, r->prefix_bytes, r->regex, old)) {
         /* A rule may strip the whole of what matched, the slash too; a target needs one. */
         const char *slash = b.n == 0 || b.p[0] != '/' ? "/" : "";
 
         h->path = arena_printf(s->arena, "%s%.*s%.*s", slash, STR_ARG(b), STR_ARG(query));
-        if (!s->rules->headers.no_envoy)
-            http_set(h, STR("x-envoy-original-path"), old);
     } else {
         why = OUTCOME_ROUTE_FAILED;
     }
@@ -129,6 +133,7 @@ enum outcome edit_request(const struct stream_info *s, const struct route *route
 {
     const struct route_rewrite *r = &route->rewrite;
     const struct header_format *wanted = &r->authority;
+    const struct own_headers *own = &s->rules->headers;
     struct str authority;
 
     if (target) {
@@ -137,49 +142,92 @@ enum outcome edit_request(const struct stream_info *s, const struct route *route
             wanted = &target->authority;
     }
     edit_request_headers(s, &route->request, h);
+    if (route_edits_requests(route, target) && has_named_client(s))
+        route_align_forwarded(route, target, h);
     authority = header_value(s, wanted);
     if (authority.n) {
-        if (!s->rules->headers.no_envoy)
+        if (!own->no_envoy && !route_edits_request(route, target, STR("x-envoy-original-host")))
             http_set(h, STR("x-envoy-original-host"), h->authority);
-        if (s->rules->headers.forwarded_host)
+        if (own->forwarded_host && !route_edits_request(route, target, STR("x-forwarded-host")))
             add_forwarded_host(h, s->arena);
         h->authority = authority;
+        h->spelled_authority = STR_NONE;
     }
+    if (r->kind == PATH_KEEP)
+        return OUTCOME_NONE;
+    if (!own->no_envoy && !route_edits_request(route, target, STR("x-envoy-original-path")))
+        http_set(h, STR("x-envoy-original-path"), h->path);
     return rewrite_path(s, r, h);
 }
 
 /* ---- redirects ---- */
 
-/* The authority of a redirect. The port is dropped if the rule sets one, or if it was the default
- * of a scheme that changes. */
-static struct str redirect_host(const struct http_head *h, struct str scheme, bool has_port)
+static unsigned usual_port(struct str scheme)
 {
-    struct str port = http_host_port(h->authority);
-    bool was_default =
-        str_eq(h->scheme, STR("https")) ? str_eq(port, STR(":443")) : str_eq(port, STR(":80"));
+    return str_eq(scheme, STR("https")) ? 443 : 80;
+}
 
-    if (has_port || (was_default && !str_eq(scheme, h->scheme)))
-        return http_host_only(h->authority);
-    return h->authority;
+static unsigned port_of(struct str authority, unsigned otherwise)
+{
+    const struct str port = http_host_port(authority);
+    uint64_t number;
+
+    return str_uint(str_sub(port, 1, port.n), 1, UINT16_MAX, &number) ? (unsigned)number
+                                                                      : otherwise;
+}
+
+/* The request's scheme and port are those that the client has used, which behind a balancer are not
+ * the listener's. proxy/xds/envoy/edits.c has the same rule. */
+static void put_origin(struct buf *b, const struct route_redirect *r, const struct http_head *h)
+{
+    const struct str from = h->scheme.n ? h->scheme : STR("http"),
+                     asked = http_forwarded_authority(h);
+    const struct str scheme = r->scheme.n ? r->scheme : from;
+    const bool is_same_site = r->authority.n == 0 && str_eq(scheme, from);
+    const bool keeps_port = r->implied_port == IMPLIED_PORT_OF_REQUEST ||
+                            (r->implied_port == IMPLIED_PORT_KEPT && is_same_site);
+    const unsigned old_port = port_of(asked, usual_port(from));
+    const unsigned port =
+        r->port ? r->port : port_of(r->authority, keeps_port ? old_port : usual_port(scheme));
+
+    buf_printf(b, "%.*s://", STR_ARG(scheme));
+    if (is_same_site && port == old_port) {
+        buf_add(b, asked);
+        return;
+    }
+    buf_add(b, http_host_only(r->authority.n ? r->authority : asked));
+    if (port != usual_port(scheme))
+        buf_printf(b, ":%u", port);
+}
+
+/* What the rule keeps of the path stays as the client spelled it. */
+static struct str path_to_redirect(struct exchange *x)
+{
+    const struct route_redirect *r = &x->route->redirect;
+    const struct str normal = x->down->in_head.path, received = x->received_path;
+
+    if (received.n == 0 || x->filters.extensions)
+        return normal;
+    if (r->kind == PATH_PREFIX &&
+        (!str_starts(received, str_sub(normal, 0, r->prefix_bytes)) ||
+         variants_have_parent_segment(http_path_only(received), &x->arena)))
+        return normal;
+    return received;
 }
 
 struct str edit_location(struct exchange *x)
 {
     const struct route_redirect *r = &x->route->redirect;
     const struct http_head *h = &x->down->in_head;
-    struct str scheme = r->scheme.n ? r->scheme : h->scheme.n ? h->scheme : STR("http");
+    const struct str path = path_to_redirect(x);
     struct str query = str_sub(h->path, http_path_only(h->path).n, h->path.n), out = STR_NONE;
-    /* Only the scheme changes, so the client should repeat its own spelling of the path. */
-    struct str path =
-        x->route->is_early_redirect && x->received_path.n ? x->received_path : h->path;
-    bool has_port = r->port && r->port != (str_eq(scheme, STR("https")) ? 443 : 80);
-    struct str host = r->authority.n ? r->authority : redirect_host(h, scheme, has_port);
     struct buf b;
 
     buf_init(&b, LIMIT_HEAD_BYTES);
-    buf_printf(&b, "%.*s://%.*s", STR_ARG(scheme), STR_ARG(host));
-    if (has_port)
-        buf_printf(&b, ":%u", r->port);
+    put_origin(&b, r, h);
+    if (!str_starts(r->kind == PATH_KEEP ? path : r->path,
+                    STR("/"))) /* or it would extend the host */
+        buf_addc(&b, '/');
     if (put_path(&b, r->kind, r->path, r->prefix_bytes, NULL, path)) {
         if (r->kind != PATH_WHOLE || !str_has(r->path, '?')) /* its own query takes precedence */
             buf_add(&b, query);

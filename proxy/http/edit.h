@@ -4,6 +4,7 @@
  *          destination's), the path. Of a response: the destination's edits, the route's. Within one block: removed,
  *          set, added; a value that comes to nothing edits nothing. Variables see what was removed and what an earlier
  *          block did, not what their own sets; %REQ()% in a response sees the request as it went out.
+ * Own:     the proxy writes no header after the edits that they name (route_headers.h).
  * Threads: the worker's.
  */
 #pragma once

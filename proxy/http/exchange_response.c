@@ -3,6 +3,7 @@
 #include "proxy/http/exchange_parts.h"
 #include "proxy/http/unsent.h"
 #include "proxy/http/filter.h"
+#include "proxy/http/route_headers.h"
 #include "proxy/upstream/balance_hash.h"
 #include "proxy/upstream/hold.h"
 #include "proxy/upstream/balance/session.h"
@@ -10,12 +11,19 @@
 
 /* ---- answers of our own ---- */
 
+/* Is the header left to the proxy? A route that names it has the last word. */
+static bool is_own(const struct exchange *x, struct str name)
+{
+    return !x->route || x->info.outcome == OUTCOME_CORS_PREFLIGHT || !route_edits_response(x->route, x->target, name);
+}
+
 /* RFC 9110 6.6.1: also to what is passed on, if nobody has said when it was made. */
 static void add_date(const struct exchange *x, struct http_head *h)
 {
     char text[HTTP_DATE_MAX];
 
-    http_set(h, STR("date"), http_date(loop_wall_ms(x->worker->loop), text));
+    if (is_own(x, STR("date")))
+        http_set(h, STR("date"), http_date(loop_wall_ms(x->worker->loop), text));
 }
 
 static void note_status(struct exchange *x, const struct http_field *fields, size_t count)
@@ -35,7 +43,7 @@ static void set_server(const struct exchange *x, struct http_head *h)
 {
     struct str name = client_server_name(x->client);
 
-    if (name.n > 0)
+    if (name.n > 0 && is_own(x, STR("server")))
         http_set(h, STR("server"), name);
 }
 

@@ -17,14 +17,14 @@
 
 static void add_filters(struct translator *t, struct msg m, const struct listener *l)
 {
-    const bool is_guarded = l->kind != LISTENER_OUTBOUND;
+    const bool has_script = l->kind != LISTENER_OUTBOUND || (t->edits & ENVOY_EDITS_LOCATION);
 
     t->readings = msg_new(m.arena);
     t->table_filters = msg_new(m.arena);
     t->refusing = msg_new(m.arena);
     t->has_refused_table =
         t->in->refused_routes && map_get(t->in->refused_routes, envoy_table_name(m.arena, l));
-    if (is_guarded)
+    if (has_script)
         (void)envoy_table_filter(m, STR(SCREEN_FILTER), MSG_LUA, false);
     envoy_trailers(t, m, l);
     envoy_address_policies(t, m, l);
@@ -44,7 +44,7 @@ static void add_filters(struct translator *t, struct msg m, const struct listene
     envoy_limits(t, m, l);
     msg_bool(msg_extension(m, "http_filters[]", "envoy.filters.http.router", MSG_ROUTER),
              "suppress_envoy_headers", t->rules->headers.no_envoy);
-    if (is_guarded)
+    if (has_script)
         envoy_screen(t, envoy_table_entry(t, STR(SCREEN_FILTER), MSG_LUA_PER_ROUTE), l);
 }
 
@@ -64,13 +64,15 @@ static void add_client_cert(struct msg m, enum client_cert_rule rule, unsigned p
     msg_bool(m, "dns", parts & CERT_PART_DNS);
 }
 
-static void add_own_headers(struct msg m, const struct own_headers *h, const struct listener *l)
+static void add_own_headers(const struct translator *t, struct msg m, const struct listener *l)
 {
+    const struct own_headers *h = &t->rules->headers;
     struct str server = l->kind == LISTENER_OUTBOUND ? h->outbound_server : h->server;
     char at[ADDR_TEXT_MAX];
 
     msg_opt_text(m, "server_name", server);
-    msg_word(m, "server_header_transformation", server.n ? "OVERWRITE" : "PASS_THROUGH");
+    msg_word(m, "server_header_transformation",
+             server.n && !(t->edits & ENVOY_EDITS_SERVER) ? "OVERWRITE" : "PASS_THROUGH");
     msg_bool(m, "generate_request_id", !h->no_request_id);
     msg_bool(m, "append_x_forwarded_port", h->forwarded_port);
     msg_bool(m, "http_protocol_options.accept_http_10", !h->refuses_http10);
@@ -216,6 +218,7 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
     struct msg m;
 
     t->listener = l;
+    t->edits = envoy_find_edits(&t->arena, l);
     envoy_mark_chain(t, chain, l, NULL);
     envoy_admit_balancers(chain, l);
     envoy_extensions(t, chain, l, BIT(EXTENSION_PHASES) - 1, true);
@@ -241,7 +244,7 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
         /* The default codec of 1.36 takes new streams even after its last GOAWAY. */
         msg_bool(m, "http2_protocol_options.use_oghttp2_codec", false);
     }
-    add_own_headers(m, &t->rules->headers, l);
+    add_own_headers(t, m, l);
     if (l->kind == LISTENER_GATEWAY)
         add_edge(t, m, l);
     else if (l->kind == LISTENER_INBOUND)

@@ -47,6 +47,7 @@ struct translator {
      * the filters, and those of them that may refuse a request. */
     struct msg readings, table_filters, refusing;
     bool has_refused_table;
+    unsigned edits;     /* of its routes: see envoy_find_edits */
     bool prefers_http1; /* the route that is being translated is a gateway's, and not for gRPC */
     struct arena arena;
     struct map made[XDS_TYPES]; /* name -> struct node * */
@@ -121,6 +122,19 @@ struct msg envoy_table_filter(struct msg manager, struct str name, enum msg_type
 struct msg envoy_table_entry(struct translator *t, struct str name, enum msg_type type);
 /* m: filter chain, or manager */
 void envoy_discovered_filter(struct translator *t, struct msg m, const struct discovered_filter *f);
+
+/* ---- edits.c ---- */
+
+enum { ENVOY_EDITS_SERVER = 1, ENVOY_EDITS_FORWARDED = 2, ENVOY_EDITS_LOCATION = 4 };
+
+/* Return which of these the routes of a listener need. */
+unsigned envoy_find_edits(struct arena *a, const struct listener *l);
+/* Does the script write the scheme and the port of this redirect? */
+bool envoy_edits_location(const struct listener *l, const struct route *r);
+/* Add to a Route, or to the ClusterWeight of `to`, before the edits of the rule. */
+void envoy_own_headers(struct translator *t, struct msg m, const struct route *r,
+                       const struct weighted_cluster *to);
+void envoy_edits_code(const struct translator *t, struct buf *code); /* Lua, for screen.c */
 
 /* ---- drain.c ---- */
 

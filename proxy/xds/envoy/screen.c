@@ -5,7 +5,9 @@
  * after the handshake. It removes the headers that only proxies, tokens and authorizers may set
  * (proxy/http/edge_headers.h, login_headers.h). It also leaves the other spellings of the request
  * (proxy/auth/variants.h) in dynamic metadata, for authorization.c and limits.c. Envoy passes a
- * request on if a script fails, so this one answers with 500 then. */
+ * request on if a script fails, so this one answers with 500 then.
+ *
+ * The script also has the functions of edits.c. An outbound listener has only those. */
 #include "proxy/xds/envoy/parts.h"
 
 #include <ctype.h>
@@ -215,6 +217,7 @@ static const char main_code[] =
     "  end\n"
     "  for _, s in ipairs(schemes) do spell_scheme(headers, s[1], s[2]) end\n"
     "  if ip and is_first then add_forwarded(headers, ip) end\n"
+    "  if ip and is_first and align_forwarded then align_forwarded(h) end\n"
     "  if reads_host then read_host(note, headers:get(':authority') or '') end\n"
     "  if method:find('%l') then note(':method', {method:upper()}) end\n"
     "  if tls then note('" ENVOY_PEER "', tls:uriSanPeerCertificate()[1] or '') end\n"
@@ -429,17 +432,24 @@ struct str envoy_reading(struct translator *t, struct str key)
     return key;
 }
 
+static void add_screen(struct translator *t, struct buf *code, const struct listener *l)
+{
+    add_forged_headers(t, code, l);
+    add_schemes(code, l);
+    add_believed(t, code, l);
+    add_revoked(t, code, l);
+    add_readings(t, code, l, t->readings.node);
+    buf_printf(code, "%s%s%s%s", paths_code, addresses_code, headers_code, main_code);
+}
+
 void envoy_screen(struct translator *t, struct msg m, const struct listener *l)
 {
     struct buf code;
 
     buf_init(&code, SIZE_MAX / 2); /* the size of the documents bounds it */
-    add_forged_headers(t, &code, l);
-    add_schemes(&code, l);
-    add_believed(t, &code, l);
-    add_revoked(t, &code, l);
-    add_readings(t, &code, l, t->readings.node);
-    buf_printf(&code, "%s%s%s%s", paths_code, addresses_code, headers_code, main_code);
+    envoy_edits_code(t, &code);
+    if (l->kind != LISTENER_OUTBOUND)
+        add_screen(t, &code, l);
     msg_text(m, "source_code.inline_string", arena_str(m.arena, buf_str(&code)));
     buf_done(&code);
 }

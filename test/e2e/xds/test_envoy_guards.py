@@ -6,10 +6,11 @@ import itertools
 import json
 import random
 import socket
+import ssl
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from envoy import Envoy
+from envoy import CALLS, Envoy
 from fixtures.envoy_hosts import behind_envoy, document, gateway, listener
 from jwt import Issuer
 from mesh import APP, PATIENCE, Mesh, wait_until
@@ -508,6 +509,113 @@ def test_a_gateway_speaks_http2_to_an_undeclared_port_only_for_grpc(m, clean):
             words = "--http2-prior-knowledge", *fields, f"http://{m[edge].ip4}/"
             wanted = "by HTTP/2" if fields else '"app"'
             wait_until(f"{edge} reaches {to}", lambda w=words, text=wanted: text in m["visitor"].curl(*w).stdout)
+
+
+def response_to(connection, path, host, *fields):
+    connection.sendall("\r\n".join([f"GET {path} HTTP/1.1", f"host: {host}", *fields, "", ""]).encode())
+    response = http.client.HTTPResponse(connection)
+    response.begin()
+    return response.headers, response.read()
+
+
+USUAL = {"http": 80, "https": 443}
+REDIRECTS = [
+    {**scheme, **host, **port, **path}
+    for scheme in ({}, {"scheme": "http"}, {"scheme": "https"})
+    for host in ({}, {"authority": "other.test"})
+    for port in [{}, {"derivePort": "FROM_REQUEST_PORT"}, {"derivePort": "FROM_PROTOCOL_DEFAULT"}]
+    + [{"port": number} for number in (80, 443, 81)]
+    for path in ({}, {"uri": "new"}, {"prefixRewrite": "/new/"})
+    if scheme or host or port or path
+]
+
+
+def redirect_rules(rules):
+    return [{"match": [{"uri": {"prefix": f"/{n}/"}}], "redirect": rule} for n, rule in enumerate(rules)]
+
+
+def check_redirects(connection, rules, scheme, name, port, *fields):
+    """`scheme`, `name` and `port` are those of the address that the visitor has asked for."""
+    for n, rule in enumerate(rules):
+        new_scheme, new_name = rule.get("scheme", scheme), rule.get("authority", name)
+        is_same_site = (new_scheme, new_name) == (scheme, name)
+        keeps = rule["derivePort"] == "FROM_REQUEST_PORT" if "derivePort" in rule else is_same_site
+        new_port = rule.get("port") or (port or USUAL[scheme] if keeps else USUAL[new_scheme])
+        is_written = new_port != USUAL[new_scheme] or (is_same_site and new_port == port)
+        path = "/new" if "uri" in rule else f"{rule.get('prefixRewrite', f'/{n}/')}x"
+        headers, _ = response_to(connection, f"/{n}/x?q=1", name + f":{port}" * bool(port), *fields)
+        wanted = f"{new_scheme}://{new_name}{f':{new_port}' * is_written}{path}?q=1"
+        assert (headers["location"], headers["x-weft-redirect"]) == (wanted, None), (rule, scheme, port, fields)
+
+
+@pytest.mark.parametrize("edge", GATEWAYS)
+def test_a_redirect_changes_what_its_rule_says(m, clean, edge):
+    m.control.weft("credential", "create", "own", "--cert", "own.crt", "--key", "own.key")
+    listeners = {80: "http", 8080: "http", 8443: "https"}
+    tls = {"http": {}, "https": {"tls": {"mode": "SIMPLE", "credentialName": "own"}}}
+    servers = [
+        {"port": {"number": port, "name": f"p{port}", "protocol": scheme.upper()}, "hosts": ["*"], **tls[scheme]}
+        for port, scheme in listeners.items()
+    ]
+    topology = {"trustedProxies": [m["visitor"].ip4], "numTrustedProxies": 1}
+    m.apply(
+        document("MeshConfig", "default", {"defaultConfig": {"gatewayTopology": topology}})
+        + document("Gateway", "all", {"selector": {"istio": "ingressgateway"}, "servers": servers})
+        + document("VirtualService", "all", {"hosts": ["*"], "gateways": ["all"], "http": redirect_rules(REDIRECTS)})
+    )
+    context = ssl.create_default_context(cafile=m.control.dir / "own.crt")
+    for at, scheme in listeners.items():
+        plain = connect(m["visitor"], (m[edge].ip4, at))
+        with context.wrap_socket(plain, server_hostname="a.site.test") if scheme == "https" else plain as connection:
+            for port in None, at, 444:
+                check_redirects(connection, REDIRECTS, scheme, "A.site.test", port)
+                if scheme == "http":
+                    check_redirects(connection, REDIRECTS, "https", "a.site.test", port, "x-forwarded-proto: https")
+
+
+def test_a_redirect_does_so_at_callers_too(m, clean):
+    plain = [{"uri": "/new"}, {"authority": "other.test"}]  # Envoy needs no script for these
+    callers = {"shop": (m["shop"].run("getent ahostsv4 agent").stdout.split()[0], 8080), "envoy": CALLS.split(":")}
+    for rules in plain, REDIRECTS:
+        m.apply(document("VirtualService", "agent", {"hosts": ["agent"], "http": redirect_rules(rules)}))
+        for caller, (address, port) in callers.items():
+            with connect(m[caller], (address, int(port))) as connection:
+                check_redirects(connection, rules, "http", "agent", 8080)
+
+
+@pytest.mark.parametrize("edge", GATEWAYS)
+def test_the_headers_of_a_gateway_follow_the_edits_of_a_route(m, clean, edge):
+    ip, to = m["visitor"].ip4, {"destination": {"host": "agent"}}
+    usual = {"server": "istio-envoy", "host": "A.test", "x-real-ip": ip}
+    rows = [
+        ({}, {}),
+        ({"response": {"remove": ["Server"]}}, {"server": None}),
+        ({"response": {"set": {"Server": "shop"}}}, {"server": "shop"}),
+        ({"request": {"set": {"X-Forwarded-Proto": "https"}}}, {"forwarded": f"for={ip};host=a.test;proto=https"}),
+        ({"request": {"set": {"x-forwarded-host": "b:1"}}}, {"forwarded": f'for={ip};host="b:1";proto=http'}),
+        ({"request": {"remove": ["x-forwarded-host"]}}, {"forwarded": f"for={ip};proto=http"}),
+        ({"request": {"remove": ["x-forwarded-for"]}}, {"forwarded": "host=a.test;proto=http", "x-real-ip": None}),
+        (
+            {"request": {"set": {"x-forwarded-for": "2001:db8::1"}}},
+            {"forwarded": 'for="[2001:db8::1]";host=a.test;proto=http', "x-real-ip": "2001:db8::1"},
+        ),
+        ({"request": {"set": {"x-forwarded-proto": "https", "forwarded": "by=me"}}}, {"forwarded": "by=me"}),
+        ({"request": {"set": {"x-forwarded-proto": "https"}, "remove": ["forwarded"]}}, {"forwarded": None}),
+        ({"request": {"set": {"host": "a.test"}}}, {"host": "a.test"}),
+    ]
+    rules = [{"match": [{"uri": {"exact": f"/{n}"}}], "headers": row[0], "route": [to]} for n, row in enumerate(rows)]
+    halves = [{**to, "weight": 1, "headers": rows[2][0]}, {**to, "weight": 1}]
+    spec = {"hosts": ["a.test"], "gateways": ["plain"], "http": [*rules, {"route": halves}]}
+    m.apply(plain_gateway() + document("VirtualService", "edits", spec))
+    with connect(m["visitor"], (m[edge].ip4, 80)) as connection:
+        for n, (edits, changed) in enumerate(rows):
+            headers, body = response_to(connection, f"/{n}", "A.test")
+            seen = {"server": headers["server"], **{k.lower(): v for k, v in json.loads(body)["headers"]}}
+            seen["forwarded"] = seen.get("forwarded", "").lower() or None
+            wanted = {**usual, "forwarded": f"for={ip};host=a.test;proto=http", **changed}
+            assert {name: seen.get(name) for name in wanted} == wanted, edits
+        servers = {tuple(response_to(connection, "/halves", "a.test")[0].get_all("server")) for _ in range(40)}
+        assert servers == {("shop",), ("istio-envoy",)}
 
 
 def test_no_deprecated_field_is_used(m, clean):

@@ -118,7 +118,7 @@ TEST(a_redirect_names_what_changes)
 
     CHECK_INT(r->action, ROUTE_REDIRECT);
     CHECK_INT(r->redirect.status, 308);
-    CHECK_INT(r->redirect.port, 80);
+    CHECK_INT(r->redirect.implied_port, IMPLIED_PORT_OF_REQUEST);
     CHECK_INT(r->redirect.kind, PATH_PREFIX);
     CHECK_STR(r->redirect.path, "/new");
     world_done(&w);

@@ -329,6 +329,7 @@ TEST(timeouts_retries_and_names_are_carried)
     CHECK_INT(r.retry.attempts, 3);
     CHECK_INT(r.retry.per_try_timeout_ms, 2000);
     CHECK_INT(r.retry.backoff_base_ms, 10);
+    CHECK(r.retry.waits_base);
     CHECK(!r.retry.avoid_previous);
     CHECK_INT(r.retry.on, RETRY_GATEWAY_ERROR | RETRY_RESET | RETRY_HEADERS |
                               RETRY_STATUS_CODES); /* the default list is gone */

@@ -78,6 +78,45 @@ TEST(only_listed_proxies_are_believed)
     gateway_stop(&g);
 }
 
+TEST(a_route_has_the_last_word_on_the_headers_of_the_gateway)
+{
+    static const char *const names[] = {"x-envoy-attempt-count", "x-envoy-original-path",
+                                        "x-envoy-original-host"};
+
+    gateway_start(&g, ORIGIN_HTTP);
+    gateway_apply(&g, ROUTES("{" TO_WEB ", rewrite: {authority: b.test, uri: /}, headers: {"
+                             "response: {remove: [date]}, request: {set: {x-forwarded-proto: "
+                             "'%REQ(x-edge)%'}, remove: [x-envoy-attempt-count, "
+                             "x-envoy-original-path, x-envoy-original-host]}}}"));
+    CHECK_INT(gateway_get(&g, "/", "x-edge: https\r\n"), 200);
+    CHECK_TEXT(gateway_forwarded(&g, "forwarded"), "for=127.0.0.1;host=www.test;proto=https");
+    for (size_t i = 0; i < COUNT(names); i++)
+        CHECK_TEXT(gateway_forwarded(&g, names[i]), "-");
+    CHECK_TEXT(field_in(g.reply.text, "date"), "-");
+    CHECK_INT(gateway_get(&g, "/", "x-edge: a\";for=1.1.1.1\r\n"), 200);
+    CHECK_TEXT(gateway_forwarded(&g, "forwarded"), "for=127.0.0.1;host=www.test");
+    gateway_stop(&g);
+}
+
+TEST(a_redirect_keeps_the_spelling_of_the_path)
+{
+    static const char *const rows[][2] = {
+        {"/a//%41?q", "https://www.test/a//%41?q"},
+        {"/old/a//%41", "http://www.test/new/a//%41"},
+        {"//old/%41", "http://www.test/new/A"},
+        {"/old/../old/a", "http://www.test/new/a"},
+    };
+
+    gateway_start(&g, ORIGIN_HTTP);
+    gateway_apply(&g, ROUTES("{match: [{uri: {prefix: /old/}}], redirect: {prefixRewrite: /new/}}, "
+                             "{redirect: {scheme: https}}"));
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        CHECK_INT(gateway_get(&g, rows[i][0], ""), 301);
+        CHECK_TEXT(field_in(g.reply.text, "location"), rows[i][1]);
+    }
+    gateway_stop(&g);
+}
+
 TEST(forwarded_quotes_values_with_colons)
 {
     struct http_head h;

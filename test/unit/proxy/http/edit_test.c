@@ -285,20 +285,20 @@ TEST(a_redirect_leads_where_envoys_would)
         struct route_redirect r;
         const char *host, *path, *where;
     } rows[] = {
-        {{301, STR_INIT(""), STR_INIT(""), 0, PATH_WHOLE, STR_INIT("/new"), 0},
+        {{301, STR_INIT(""), STR_INIT(""), 0, PATH_WHOLE, STR_INIT("/new"), 0, IMPLIED_PORT_KEPT},
          "b", "/foo?k=v", "http://b/new?k=v"},
-        {{301, STR_INIT(""), STR_INIT(""), 0, PATH_WHOLE, STR_INIT("/new?own=1"), 0},
+        {{301, STR_INIT(""), STR_INIT(""), 0, PATH_WHOLE, STR_INIT("/new?own=1"), 0, IMPLIED_PORT_KEPT},
          "b", "/foo?k=v", "http://b/new?own=1"},
-        {{302, STR_INIT("https"), STR_INIT(""), 80, PATH_KEEP, STR_INIT(""), 0},
+        {{302, STR_INIT("https"), STR_INIT(""), 80, PATH_KEEP, STR_INIT(""), 0, IMPLIED_PORT_KEPT},
          "b", "/x", "https://b:80/x"},
-        {{302, STR_INIT("https"), STR_INIT(""), 0, PATH_KEEP, STR_INIT(""), 0},
+        {{302, STR_INIT("https"), STR_INIT(""), 0, PATH_KEEP, STR_INIT(""), 0, IMPLIED_PORT_KEPT},
          "b:80", "/x", "https://b/x"},
-        {{302, STR_INIT(""), STR_INIT(""), 80, PATH_KEEP, STR_INIT(""), 0}, "b", "/x", "http://b/x"},
-        {{302, STR_INIT(""), STR_INIT(""), 80, PATH_KEEP, STR_INIT(""), 0},
+        {{302, STR_INIT(""), STR_INIT(""), 80, PATH_KEEP, STR_INIT(""), 0, IMPLIED_PORT_KEPT}, "b", "/x", "http://b/x"},
+        {{302, STR_INIT(""), STR_INIT(""), 80, PATH_KEEP, STR_INIT(""), 0, IMPLIED_PORT_KEPT},
          "b:80", "/x", "http://b:80/x"},
-        {{302, STR_INIT(""), STR_INIT(""), 85, PATH_KEEP, STR_INIT(""), 0},
+        {{302, STR_INIT(""), STR_INIT(""), 85, PATH_KEEP, STR_INIT(""), 0, IMPLIED_PORT_KEPT},
          "b", "/x", "http://b:85/x"},
-        {{308, STR_INIT(""), STR_INIT("c.test"), 0, PATH_PREFIX, STR_INIT("/n"), 4},
+        {{308, STR_INIT(""), STR_INIT("c.test"), 0, PATH_PREFIX, STR_INIT("/n"), 4, IMPLIED_PORT_KEPT},
          "b:99", "/old/x?q", "http://c.test/n/x?q"},
     };
 

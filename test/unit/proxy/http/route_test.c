@@ -301,4 +301,9 @@ TEST(the_wait_between_tries_grows_to_ten_times_its_base)
         CHECK(route_backoff_ms(&p, 1, r) >= 0);
     }
     CHECK_INT(route_backoff_ms(&p, 50, 250), 250);
+    p.waits_base = true;
+    for (uint64_t r = 0; r < 2000; r++) {
+        for (unsigned retry = 1; retry < 7; retry++)
+            assert_in_range(route_backoff_ms(&p, retry, r), 25, retry == 1 ? 37 : 250);
+    }
 }
