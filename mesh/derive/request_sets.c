@@ -160,6 +160,12 @@ static void add_route_match(struct request_sets *all, const struct object *route
     s.ranks[1] = (int64_t)rank.path_bytes;
     s.ranks[2] = m->method.n > 0;
     s.ranks[3] = add_values(&s, a, SUBJECT_HEADER, m->headers, m->headers_count);
+    if (translate_implies_grpc(route, m)) {
+        add_condition(&s, a,
+                      (struct condition){SUBJECT_HEADER, STR("content-type"), MATCH_PREFIX,
+                                         STR(GRPC_CONTENT_TYPE), NULL});
+        s.ranks[3]++;
+    }
     s.ranks[4] = add_values(&s, a, SUBJECT_QUERY, m->query_params, m->query_params_count);
     s.kind = rank.path == PATH_IS_REGEX ? MATCH_REGEX : MATCH_EXACT;
     if (rank.path == PATH_IS_PREFIX || rank.path == PATH_IS_ANY) {

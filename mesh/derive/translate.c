@@ -31,6 +31,23 @@ static void add_value_matches(struct arena *a, struct node *to, const char *key,
     }
 }
 
+bool translate_implies_grpc(const struct object *route, const struct gwapi_match *m)
+{
+    for (size_t i = 0; i < m->headers_count; i++) {
+        if (str_eq_nocase(m->headers[i].name, STR("content-type")))
+            return false;
+    }
+    return route->meta.kind->id == KIND_GRPC_ROUTE;
+}
+
+static void add_grpc_match(struct arena *a, struct node *match)
+{
+    struct node *headers = node_get(match, STR("headers"));
+
+    headers = headers ? headers : derived_map(a, match, "headers");
+    derived_text(a, derived_map(a, headers, "content-type"), "prefix", STR(GRPC_CONTENT_TYPE));
+}
+
 /* `how` is "exact", "prefix" or "regex". */
 static void add_rule(struct building *b, const struct gwapi_rule *r, const struct gwapi_match *m,
                      struct rule_rank rank, const char *how, struct str path)
@@ -47,6 +64,8 @@ static void add_rule(struct building *b, const struct gwapi_rule *r, const struc
     if (m->method.n)
         derived_text(a, derived_map(a, match, "method"), "exact", m->method);
     add_value_matches(a, match, "headers", true, m->headers, m->headers_count);
+    if (translate_implies_grpc(b->t.route, m))
+        add_grpc_match(a, match);
     add_value_matches(a, match, "queryParams", false, m->query_params, m->query_params_count);
     actions_add_http(&b->t, r, strcmp(how, "exact") == 0, rule);
     json_write(rule, 0, &b->text);

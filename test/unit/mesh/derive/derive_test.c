@@ -117,6 +117,9 @@ TEST(the_rules_of_a_host_are_sorted_by_precedence)
 TEST(matches_and_filters_are_translated)
 {
     static const struct row rows[] = {
+        {RULES_OF("GRPCRoute", MATCH("")), "content-type:{prefix:application/grpc}"},
+        {RULES_OF("GRPCRoute", MATCH("headers: [{name: Content-Type, value: a/b}]")),
+         "content-type:{exact:a/b}|!application"},
         {RULES(MATCH("path: {value: /a/}")), "exact:/a}|prefix:/a/}"},
         {RULES(MATCH("headers: [{name: H, value: one}, {name: h, value: second}]")),
          "h:{exact:one|!second"},
