@@ -13,7 +13,7 @@ from fixtures.standalone import Edge, front
 from mesh import PATIENCE, free_port, wait_until
 from peers import Closed, H2Caller, Origin, Reader, ask, pattern
 
-WITH_CLOCK = "workers = 1\nshed_load = off\n"  # a request then shows that the timers have run, and a jump is no overload
+WITH_CLOCK = "workers = 1\nshed_load = off\n"  # a jump of the clock looks like an overload
 
 
 class Door(Edge):
@@ -71,6 +71,13 @@ def served(sock, path="/"):
         return False
 
 
+def pass_time(clock, control, ms):
+    """The first request shows that the worker has seen what was sent, and the second that its timers have run."""
+    assert served(control)
+    clock.advance(ms)
+    assert served(control)
+
+
 class Uploads:
     """Uploads on one connection. Each step, the next of them sends what `sizes` has for that step."""
 
@@ -108,10 +115,10 @@ def test_uploads_outlast_a_bad_link_and_slow_clients_do_not(door, tmp_path):
     clock, steps = Clock(tmp_path), 30  # of 5 s
     d = door(clock.env, settings=WITH_CLOCK)
     links = {
-        "outage": ([20000] + [0] * 11 + [2000] * 18, 200),
-        "late": ([0] * 10 + [2000] * 20, 200),
+        "outage": ([20000] + [0] * 9 + [2000] * 20, 200),
+        "late": ([0] * 8 + [2000] * 22, 200),
         "narrow": ([1500] * steps, 200),
-        "trickle": ([100] * 12, 408),
+        "trickle": ([100] * 9, 408),
         "stops": ([60000], 408),
     }
     shapes = [(1, 1), (2, 1), (2, 90)]
@@ -127,9 +134,7 @@ def test_uploads_outlast_a_bad_link_and_slow_clients_do_not(door, tmp_path):
     for number in range(steps):
         for uploads in rows.values():
             uploads.step(number)
-        assert served(control)
-        clock.advance(5000)
-        assert served(control)
+        pass_time(clock, control, 5000)
     seen = {row: uploads.statuses(finishes=links[row[0]][1] == 200) for row, uploads in rows.items()}
     assert seen == {row: {links[row[0]][1]} for row in rows}
     assert asked.line() == "HTTP/1.1 408 Request Timeout"
@@ -146,19 +151,17 @@ def test_the_rest_of_a_refused_upload_is_read_for_a_limited_time(door, tmp_path)
     clock = Clock(tmp_path)
     d = door(clock.env, settings=WITH_CLOCK)
     finite, endless, control = d.connect(), d.connect(), d.connect()
-    for s, length in (finite, 7 << 22), (endless, 1 << 40):
+    for s, length in (finite, 8 << 21), (endless, 1 << 40):
         s.sendall(f"POST /%00 HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n".encode())
-    for _ in range(7):
+    for _ in range(8):
         for s in finite, endless:
-            s.sendall(bytes(1 << 22))
-        clock.advance(4000)
-        assert served(control)
+            s.sendall(bytes(1 << 21))
+        pass_time(clock, control, 2000)
     assert Reader(finite).line() == "HTTP/1.1 400 Bad Request"
-    for _ in range(4):
-        clock.advance(4000)
-        assert served(control)
+    for _ in range(12):
         with contextlib.suppress(ConnectionError):
             endless.sendall(b"x")
+        pass_time(clock, control, 2000)
     with pytest.raises(ConnectionError):
         endless.sendall(bytes(1 << 25))
 
