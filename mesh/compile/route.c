@@ -229,6 +229,7 @@ static void fill_retry(const struct compiler *b, struct arena *a, const struct h
     out->is_off = out->attempts == 0;
     out->per_try_timeout_ms = compile_ms_or(from->per_try_timeout_ns, 0);
     out->backoff_base_ms = compile_ms_or(from->backoff_ns, RETRY_BACKOFF_MS);
+    out->waits_base = from->backoff_ns > 0;
     out->goes_remote = from->retry_remote_localities;
     if (from->has_retry_ignore_previous_hosts)
         out->avoid_previous = from->retry_ignore_previous_hosts ? AVOID_ALWAYS : AVOID_NEVER;

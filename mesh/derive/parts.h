@@ -137,6 +137,9 @@ struct decoded *translate_route(struct deriving *x, const struct object *route, 
 /* How a match of an HTTPRoute or GRPCRoute restricts the path, and its rank without the rule. */
 struct gwapi_path_match translate_path(struct arena *a, const struct gwapi_match *m);
 struct rule_rank translate_rank(struct gwapi_path_match path);
+#define GRPC_CONTENT_TYPE "application/grpc" /* those of gRPC-Web begin with it too */
+/* Does the match take only that type? One of a GRPCRoute does, unless it names the type itself. */
+bool translate_implies_grpc(const struct object *route, const struct gwapi_match *m);
 
 struct translating {
     const struct derivation *d;

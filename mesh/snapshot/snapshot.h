@@ -305,6 +305,7 @@ struct retry_policy {
     size_t code_count;
     int64_t per_try_timeout_ms; /* 0: none but the route's */
     int64_t backoff_base_ms;    /* jittered exponential, capped at 10 times this */
+    bool waits_base;                 /* a document sets it, so no pause is shorter */
     bool is_off;                     /* a document says 0 attempts: not even a closed connection repeats it */
     bool goes_remote;                /* after two tries to other priorities than theirs */
     bool awaits_endpoint;            /* a document asks for RETRY_CONNECT_FAILURE, also if no other endpoint is left */
@@ -349,13 +350,21 @@ struct route_rewrite {
     struct header_format authority; /* empty: unchanged */
 };
 
+/* The port of a redirect that names none, not even in its authority. */
+enum implied_port {
+    IMPLIED_PORT_KEPT, /* the request's, unless the scheme changes or an authority is named */
+    IMPLIED_PORT_OF_REQUEST,
+    IMPLIED_PORT_OF_SCHEME,
+};
+
 struct route_redirect {
     unsigned status;
     struct str scheme, authority; /* empty: the request's */
-    uint16_t port;                /* 0: none is named, the request's stays with its authority */
+    uint16_t port;                /* 0: see `implied_port` */
     enum path_rewrite kind;       /* not PATH_REGEX */
     struct str path;
     size_t prefix_bytes;
+    enum implied_port implied_port;
 };
 
 struct route_answer {

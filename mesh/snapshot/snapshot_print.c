@@ -101,11 +101,15 @@ static const struct member rewrite_rows[] = {
 };
 static const struct shape rewrite_shape = SHAPE(rewrite_rows);
 
+static const char *const implied_ports[] = {
+    [IMPLIED_PORT_KEPT] = "kept", [IMPLIED_PORT_OF_REQUEST] = "ofRequest", [IMPLIED_PORT_OF_SCHEME] = "ofScheme"};
+
 static const struct member redirect_rows[] = {
     MEMBER("status", struct route_redirect, status),
     MEMBER("scheme", struct route_redirect, scheme),
     MEMBER("authority", struct route_redirect, authority),
     MEMBER("port", struct route_redirect, port),
+    NAMED("impliedPort", struct route_redirect, implied_port, implied_ports),
     NAMED("kind", struct route_redirect, kind, rewrites),
     MEMBER("path", struct route_redirect, path),
     MEMBER("prefixBytes", struct route_redirect, prefix_bytes),
@@ -157,6 +161,7 @@ static const struct member retry_rows[] = {
     LIST("codes", struct retry_policy, codes, code_count, AS_NUMBER),
     MEMBER("perTryTimeoutMs", struct retry_policy, per_try_timeout_ms),
     MEMBER("backoffBaseMs", struct retry_policy, backoff_base_ms),
+    MEMBER("waitsBase", struct retry_policy, waits_base, .is_optional = true),
     MEMBER("off", struct retry_policy, is_off, .is_optional = true),
     MEMBER("goesRemote", struct retry_policy, goes_remote),
     MEMBER("awaitsEndpoint", struct retry_policy, awaits_endpoint, .is_optional = true),

@@ -14,6 +14,7 @@
 #include "proxy/http/mirror.h"
 #include "proxy/http/received_path.h"
 #include "proxy/http/route.h"
+#include "proxy/http/route_headers.h"
 #include "proxy/http/trace.h"
 #include "proxy/wire/budget.h"
 
@@ -485,7 +486,8 @@ void exchange_send_request(struct exchange *x)
     bool body = x->replay.n > 0 || !exchange_request_complete(x) || x->down->in_trailer_count > 0;
 
     /* the application gets the attempt count of the caller's proxy, as in Istio */
-    if (x->client->info.kind != LISTENER_INBOUND && !x->snap->root->headers.no_attempt_count)
+    if (x->client->info.kind != LISTENER_INBOUND && !x->snap->root->headers.no_attempt_count &&
+        !route_edits_request(x->route, x->target, STR("x-envoy-attempt-count")))
         http_set(&x->request, STR("x-envoy-attempt-count"), str_of_uint(x->info.tries, tries));
     if (x->is_sent_once && x->client->info.kind != LISTENER_INBOUND && x->info.upstream_uri.n > 0)
         envoy_headers_forbid_retries(&x->request);

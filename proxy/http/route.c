@@ -443,10 +443,10 @@ bool route_retry_wanted(const struct retry_policy *p, enum outcome o, const stru
 int64_t route_backoff_ms(const struct retry_policy *p, unsigned retry, uint64_t random)
 {
     int64_t base = p->backoff_base_ms > 0 ? p->backoff_base_ms : 25;
-    int64_t most = base;
+    int64_t least = p->waits_base ? base : 0, most = base;
 
     for (unsigned i = 1; i < retry && most < base * 10; i++)
         most *= 2;
-    most = MIN(most, base * 10);
-    return (int64_t)(random % (uint64_t)(most + 1));
+    most = MIN(most + least / 2, base * 10);
+    return least + (int64_t)(random % (uint64_t)(most - least + 1));
 }

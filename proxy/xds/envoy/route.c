@@ -134,6 +134,7 @@ static void add_destinations(struct translator *t, struct msg m, const struct ro
 
         msg_text(one, "name", envoy_destination(t, w->cluster));
         msg_uint(one, "weight", r->cluster_count == 1 ? 1 : w->weight);
+        envoy_own_headers(t, one, r, w);
         add_edits(t, one, r, &w->request, true);
         add_edits(t, one, r, &w->response, false);
         if (!r->rewrite.authority.text.n)
@@ -272,13 +273,11 @@ static void fill_redirect(struct translator *t, struct msg m, const struct route
                                         [7] = "TEMPORARY_REDIRECT",
                                         "PERMANENT_REDIRECT"};
     const struct route_redirect *to = &r->redirect;
-    const bool is_https =
-        to->scheme.n ? str_eq(to->scheme, STR("https")) : t->listener->tls != NULL;
     unsigned code = to->status - 300;
 
     msg_opt_text(m, "scheme_redirect", to->scheme);
     msg_opt_text(m, "host_redirect", to->authority);
-    if (to->port != (is_https ? 443 : 80))
+    if (!envoy_edits_location(t->listener, r))
         msg_opt_uint(m, "port_redirect", to->port);
     if (to->kind != PATH_KEEP)
         msg_text(m, to->kind == PATH_PREFIX ? "prefix_rewrite" : "path_redirect", to->path);
@@ -369,6 +368,7 @@ static void fill_route(struct translator *t, struct msg m, const struct vhost *v
             msg_bytes(m, "direct_response.body.inline_bytes", r->answer.body);
         break;
     }
+    envoy_own_headers(t, m, r, NULL);
     add_edits(t, m, r, &r->request, true);
     add_edits(t, m, r, &r->response, false);
     if (r->is_early_redirect || r->is_challenge)
