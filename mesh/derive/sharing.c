@@ -107,16 +107,39 @@ static bool is_own(const struct claim *x, const struct cursor *c)
            namespace_list_has(x->editor->namespaces, c->at->route->object->meta.ns);
 }
 
-/* Other listeners count too, so that no team gets the HTTP side of another's site. The Gateway's
- * own routes there do not, since they often redirect all hosts. */
+/* Is it a route of the Gateway's namespace that sends all paths to HTTPS, at the same host? */
+static bool is_owners_redirect(const struct object *route, struct str gateway_ns)
+{
+    const struct gwapi_route *r = route->spec;
+
+    for (size_t i = 0; str_eq(route->meta.ns, gateway_ns) && i < r->rules_count; i++) {
+        const struct gwapi_rule *rule = &r->rules[i];
+        bool takes_all = rule->matches_count == 0;
+
+        for (size_t k = 0; k < rule->matches_count; k++)
+            takes_all |= translate_rank(rule->matches[k].path).path == PATH_IS_ANY;
+        for (size_t k = 0; takes_all && k < rule->filters_count; k++) {
+            const struct gwapi_redirect *to = rule->filters[k].redirect;
+
+            if (to && str_eq(to->scheme, STR("https")) && to->hostname.n == 0)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Other listeners count too, so that no team gets the HTTP side of another's site. The owner of the
+ * Gateway holds no host by a wildcard there, or by a redirect to HTTPS on an HTTP listener. */
 static bool is_foreign(const struct claim *x, const struct cursor *c)
 {
-    const struct str ns = c->at->route->object->meta.ns;
+    const struct object *route = c->at->route->object;
+    const struct str owner = x->gateway->object->meta.ns;
 
-    return !namespace_list_has(x->editor->namespaces, ns) &&
+    return !namespace_list_has(x->editor->namespaces, route->meta.ns) &&
+           !(c->listener->protocol == GWAPI_HTTP && is_owners_redirect(route, owner)) &&
            (str_eq(c->listener->name, x->wanted->name) ||
             (x->wanted->protocol != GWAPI_TCP && c->listener->protocol != GWAPI_TCP &&
-             !str_eq(ns, x->gateway->object->meta.ns)));
+             !(str_eq(route->meta.ns, owner) && str_has(c->at->host, '*'))));
 }
 
 /* Return the team's most specific attachment that covers the host, or NULL. */
@@ -338,7 +361,8 @@ static bool find_among_waiting(const struct derivation *d, const struct object *
 
         if (!kind_is_route(s->object->meta.kind->id) ||
             namespace_list_has(namespaces, s->object->meta.ns) ||
-            !names_gateway(s->object, verdict_namespace(route, p->ns), p->name))
+            !names_gateway(s->object, verdict_namespace(route, p->ns), p->name) ||
+            is_owners_redirect(s->object, verdict_namespace(route, p->ns)))
             continue;
         for (size_t k = 0; k < own->hostnames_count * other->hostnames_count; k++) {
             out->host = own->hostnames[k % own->hostnames_count];

@@ -8,6 +8,9 @@
 #define OLD(host)    ROUTE("blog", "old", AT_EDGE HOST(host))
 #define NEEDS_A_HOST "a host"
 #define WILDCARD     "a wildcard"
+#define REDIRECT(ns, hosts, to)                                                                    \
+    ROUTE_OF("HTTPRoute", ns, "moved", AT_SECTION("http") hosts,                                   \
+             "{filters: [{type: RequestRedirect, requestRedirect: {" to "}}]}")
 
 TEST(a_team_cannot_take_the_host_of_another)
 {
@@ -36,6 +39,20 @@ TEST(a_team_cannot_take_the_host_of_another)
          ROUTE("blog", "new", AT_SECTION("http") HOST("a.test")), "site"},
         {EDGE(OPEN_HTTP SECURE) ROUTE("infra", "all", AT_SECTION("http")),
          ROUTE("blog", "new", AT_SECTION("https") HOST("a.test")), ""},
+        /* The owner's redirect to HTTPS holds no host, whether or not its listener admits teams. */
+        {EDGE(LISTENER("http", "80", "HTTP", "") SECURE) REDIRECT("infra", "", "scheme: https"),
+         BLOG("a.test"), ""},
+        {EDGE(OPEN_HTTP SECURE) REDIRECT("infra", "", "scheme: https"), BLOG("a.test"), ""},
+        {EDGE(OPEN_HTTP SECURE) REDIRECT("infra", HOST("a.test"), "scheme: https"), BLOG("a.test"),
+         ""},
+        {REDIRECT("infra", HOST("*.test"), "scheme: https"), BLOG("a.test"), ""},
+        {EDGE(OPEN_HTTP SECURE) REDIRECT("infra", "", "scheme: https, hostname: b.test"),
+         BLOG("a.test"), "moved"},
+        {EDGE(OPEN_HTTP SECURE) REDIRECT("shop", HOST("a.test"), "scheme: https"), BLOG("a.test"),
+         "moved"},
+        {EDGE(OPEN_HTTP SECURE) REDIRECT("infra", "", "scheme: https")
+             ROUTE("infra", "admin", AT_SECTION("https") HOST("a.test")),
+         ROUTE("blog", "new", AT_SECTION("http") HOST("a.test")), "admin"},
         /* The route would wait for a label, or for the Gateway. */
         {EDGE(LISTENER("h", "80", "HTTP", FOR_LABELLED)) NAMESPACE("shop", "edge: open")
              SHOP("a.test"),
