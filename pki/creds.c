@@ -9,6 +9,7 @@
 #include "pki/cert.h"
 #include "pki/crl.h"
 #include "pki/key.h"
+#include "pki/x509.h"
 
 struct creds {
     atomic_uint refs;
@@ -221,6 +222,45 @@ struct str creds_roots_pem(const struct creds *c)
 struct str creds_unread_roots(const struct creds *c)
 {
     return str_from(c->unread_roots);
+}
+
+enum fit { FIT_NONE, FIT_WILDCARD, FIT_EXACT };
+
+static enum fit fit_of(const struct cert_chain *chain, struct str server_name)
+{
+    const struct x509 *leaf = cert_at(chain, 0);
+    struct str rest = leaf ? leaf->names : STR_NONE, name;
+
+    while (x509_next_name(&rest, X509_NAME_IS_DNS, &name)) {
+        if (str_eq_nocase(name, server_name))
+            return FIT_EXACT;
+    }
+    return server_name.n > 0 && cert_is_for_host(chain, server_name) ? FIT_WILDCARD : FIT_NONE;
+}
+
+uint64_t creds_hidden(const struct creds *c, struct str server_name)
+{
+    enum fit best = FIT_NONE;
+    uint64_t offered = 0;
+    unsigned kinds = 0;
+
+    if (!c->shown[1].chain)
+        return 0;
+    for (size_t i = 0; i < CREDS_SHOWN_MAX && c->shown[i].chain; i++) {
+        const struct x509 *leaf = cert_at(c->shown[i].chain, 0);
+        const unsigned kind = leaf ? 1u << leaf->public.kind : 0;
+        const enum fit fit = fit_of(c->shown[i].chain, server_name);
+
+        if (fit > best) {
+            best = fit;
+            offered = kinds = 0;
+        }
+        if (fit == best && !(kinds & kind)) {
+            kinds |= kind;
+            offered |= 1ull << i;
+        }
+    }
+    return ~offered;
 }
 
 struct cert_chain *creds_chain(const struct creds *c, size_t i)

@@ -16,11 +16,11 @@ struct key;
 struct cert_chain;
 struct crl;
 
-#define CREDS_SHOWN_MAX 2u
+#define CREDS_SHOWN_MAX 64u /* the bits of creds_hidden() */
 
 /* PEM texts, each of which may be empty. */
 struct creds_texts {
-    struct { /* a server may have two, of different kinds of key: each client gets what it understands */
+    struct { /* a server may have several: see creds_hidden() */
         struct str chain, key;
     } shown[CREDS_SHOWN_MAX]; /* what is told of a leaf is about the first */
     struct str roots;
@@ -49,6 +49,11 @@ struct str creds_chain_pem(const struct creds *c);
 struct str creds_roots_pem(const struct creds *c);
 /* Names of roots that cannot be read and are left out, for the owner to warn of; empty: none. */
 struct str creds_unread_roots(const struct creds *c);
+
+/* Return a bit for each certificate that a client with this server name, which may be empty, is not
+ * offered. It is offered the first of each kind of key among those that have the name itself, or
+ * else among those with a wildcard for it, or else among all. */
+uint64_t creds_hidden(const struct creds *c, struct str server_name);
 
 /* For proxy/wire/tls_context.c: the parts, owned by the creds; NULL where a text was empty. */
 struct cert_chain *creds_chain(const struct creds *c, size_t i); /* i < CREDS_SHOWN_MAX */

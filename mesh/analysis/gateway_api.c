@@ -5,6 +5,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/derive/sharing.h"
 #include "mesh/derive/verdicts.h"
+#include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/schema/identity.h"
 
@@ -35,6 +36,10 @@ void gateway_api_check_name(struct world *w, const struct check *c, const struct
         FAIL(c, node_path(o->node, "metadata.name"), FIND_ENVELOPE,
              "such names are reserved for what is derived from the Gateway API")
             ->hint = STR("choose another name");
+    if (lent_credential_is_named(o))
+        FAIL(c, node_path(o->node, "spec.servers"), FIND_VALUE,
+             "only a Gateway of the Gateway API can use a Credential of another namespace")
+            ->hint = STR("name it in certificateRefs, and apply a ReferenceGrant beside it");
 }
 
 /* ---- Gateways ---- */
@@ -45,45 +50,69 @@ static bool asks_cert_manager(const struct object_meta *m)
            labels_have_key(&m->annotations, STR("cert-manager.io/cluster-issuer"));
 }
 
+static struct str namespace_of(const struct check *c, const struct gwapi_ref *ref)
+{
+    return ref->ns.n ? ref->ns : c->m->ns;
+}
+
 static struct finding *warn_of_credential(const struct check *c, const struct gwapi_ref *ref,
-                                          const char *content)
+                                          const char *content, const char *flags)
 {
-    return WARN_AS(c, FIND_NO_CREDENTIAL, ref->node,
-                   "there is no Credential %.*s/%.*s with %s: the listener refuses all clients "
-                   "until there is one",
-                   STR_ARG(c->m->ns), STR_ARG(ref->name), content);
+    const struct str ns = namespace_of(c, ref);
+    struct finding *f = WARN_AS(c, FIND_NO_CREDENTIAL, ref->node,
+                                "there is no Credential %.*s/%.*s with %s: the listener cannot "
+                                "serve the clients that need it",
+                                STR_ARG(ns), STR_ARG(ref->name), content);
+
+    f->hint = arena_printf(c->f->arena, "run weft credential create %.*s -n %.*s %s",
+                           STR_ARG(ref->name), STR_ARG(ns), flags);
+    return f;
 }
 
-static struct str create_hint(const struct check *c, struct str name, const char *flags)
+/* Without a grant, nothing is told about the other namespace. Returns whether it has one. */
+static bool check_grant(const struct check *c, const struct derivation *d,
+                        const struct object *gateway, const struct gwapi_ref *ref)
 {
-    return arena_printf(c->f->arena, "run weft credential create %.*s -n %.*s %s", STR_ARG(name),
-                        STR_ARG(c->m->ns), flags);
+    if (verdict_permits_certificate(d, gateway, ref))
+        return true;
+    WARN_AS(c, FIND_NOT_PERMITTED, ref->node,
+            "no ReferenceGrant permits the Credential %.*s/%.*s (RefNotPermitted): the listener "
+            "does not use it",
+            STR_ARG(ref->ns), STR_ARG(ref->name))
+        ->hint = arena_printf(
+        c->f->arena,
+        "apply a ReferenceGrant in the namespace %.*s, from Gateway of %.*s to that Secret",
+        STR_ARG(ref->ns), STR_ARG(gateway->meta.ns));
+    return false;
 }
 
-static void check_credentials(struct world *w, const struct check *c, const struct gwapi_gateway *g,
+static void check_credentials(struct world *w, const struct check *c, const struct object *o,
                               const struct gwapi_listener *l)
 {
-    const struct gwapi_ref *authorities = verdict_authorities(g, l);
+    const struct gwapi_ref *authorities = verdict_authorities(o->spec, l), *first = NULL;
     const struct str mode = labels_get(&l->tls->options, STR(GWAPI_TERMINATE_MODE));
     bool lacks_own_authorities = !authorities && str_ends(mode, STR("MUTUAL"));
 
     for (size_t i = 0; i < verdict_certificate_count(l); i++) {
         const struct gwapi_ref *ref = &l->tls->certificates[i];
+        struct finding *f;
 
-        lacks_own_authorities &= !gateways_has_authorities(w, c->m->ns, ref->name);
-        if (gateways_has_certificate(w, c->m->ns, ref->name))
+        if (!check_grant(c, w->index->derivation, o, ref))
             continue;
-        warn_of_credential(c, ref, "a certificate")->hint =
-            asks_cert_manager(c->m)
-                ? STR("in place of cert-manager, apply a Credential of this name with spec.acme")
-                : create_hint(c, ref->name, "--cert FILE --key FILE");
+        first = first ? first : ref;
+        lacks_own_authorities &= !gateways_has_authorities(w, namespace_of(c, ref), ref->name);
+        if (gateways_has_certificate(w, namespace_of(c, ref), ref->name))
+            continue;
+        f = warn_of_credential(c, ref, "a certificate", "--cert FILE --key FILE");
+        if (asks_cert_manager(c->m))
+            f->hint =
+                STR("in place of cert-manager, apply a Credential of this name with spec.acme");
     }
-    if (lacks_own_authorities && verdict_certificate_count(l) > 0)
-        warn_of_credential(c, l->tls->certificates, "the authorities of clients")->hint =
-            create_hint(c, l->tls->certificates->name, "--cert FILE --key FILE --ca FILE");
+    if (lacks_own_authorities && first)
+        warn_of_credential(c, first, "the authorities of clients",
+                           "--cert FILE --key FILE --ca FILE");
     if (authorities && !gateways_has_authorities(w, c->m->ns, authorities->name))
-        warn_of_credential(c, authorities, "the authorities of clients")->hint =
-            create_hint(c, authorities->name, "--ca FILE");
+        warn_of_credential(c, authorities, "the authorities of clients", "--ca FILE");
 }
 
 /* Report the conflicts of the Gateways that are derived from a listener, at the listener. */
@@ -136,7 +165,7 @@ void gateway_api_check_gateway(struct world *w, const struct check *c, const str
             WARN_AS(c, FIND_NO_EFFECT, kind->node, "a listener of this protocol takes no %.*s",
                     STR_ARG(kind->kind));
         if (l->tls && w->scope && !world_is_partial(w))
-            check_credentials(w, c, g, l);
+            check_credentials(w, c, o, l);
         check_rivals(w, c, l, &s->listeners[i]);
     }
 }
@@ -315,6 +344,24 @@ static void check_bystander(struct world *w, const struct derivation *before,
             ->hint = STR("delete that route first; to share the host, apply it together with this");
 }
 
+/* Report the certificates that a change no longer lends to a stored Gateway. */
+static void check_borrower(const struct derivation *before, const struct derivation *after,
+                           const struct object *gateway, struct findings *f)
+{
+    const struct object_meta m = {.kind = gateway->meta.kind,
+                                  .ns = gateway->meta.ns,
+                                  .name = gateway->meta.name}; /* without its file */
+    const struct gwapi_gateway *g = gateway->spec;
+
+    for (const struct gwapi_listener *l = g->listeners; l < g->listeners + g->listeners_count;
+         l++) {
+        for (size_t i = 0; i < verdict_certificate_count(l); i++) {
+            if (verdict_permits_certificate(before, gateway, &l->tls->certificates[i]))
+                (void)check_grant(&(struct check){&m, f}, after, gateway, &l->tls->certificates[i]);
+        }
+    }
+}
+
 void gateway_api_check_change(struct world *w, const struct derivation *before, struct findings *f)
 {
     const struct derivation *after = w->index->derivation;
@@ -334,7 +381,11 @@ void gateway_api_check_change(struct world *w, const struct derivation *before, 
         const struct source *old =
             s->full_host.n || !has_only_routes ? source_of(before, s->object) : NULL;
 
-        if (!old || old->object != s->object || !kind_is_route(s->object->meta.kind->id))
+        if (!old || old->object != s->object)
+            continue;
+        if (s->object->meta.kind->id == KIND_KUBERNETES_GATEWAY)
+            check_borrower(before, after, s->object, f);
+        if (!kind_is_route(s->object->meta.kind->id))
             continue;
         if (s->full_host.n && old->full_host.n == 0)
             fail_size(&cause, s, &w->scratch);

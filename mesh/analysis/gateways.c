@@ -5,7 +5,7 @@
 #include "mesh/catalog/host_grants.h"
 #include "mesh/expr/match.h"
 #include "mesh/kinds/credential.h"
-#include "mesh/kinds/gateway.h"
+#include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
@@ -42,27 +42,6 @@ bool gateways_has_authorities(struct world *w, struct str ns, struct str name)
     return (k && k->ca_certificates.n > 0) || (own && own->ca_certificates.n > 0);
 }
 
-/* Return the first missing Credential of a Gateway's server, or empty. */
-static struct str missing_credential(struct world *w, const struct server_tls *t, struct str ns)
-{
-    bool is_list = t->credential_names_count > 0;
-    const struct str *names = is_list ? t->credential_names : &t->credential_name;
-    size_t count = is_list ? t->credential_names_count : t->credential_name.n > 0;
-    bool believes = t->mode == SERVER_TLS_MUTUAL || t->mode == SERVER_TLS_OPTIONAL_MUTUAL,
-         found = count == 0;
-
-    for (size_t i = 0; i < count; i++) {
-        if (!gateways_has_certificate(w, ns, names[i]))
-            return names[i];
-        found = found || gateways_has_authorities(w, ns, names[i]);
-    }
-    if (believes && t->ca_cert_credential_name.n > 0)
-        return gateways_has_authorities(w, ns, t->ca_cert_credential_name)
-                   ? STR_NONE
-                   : t->ca_cert_credential_name;
-    return !believes || found ? STR_NONE : names[0];
-}
-
 static const struct object *touched_credential(struct world *w, struct str ns, struct str name)
 {
     const struct object *o = world_touched(w, KIND_CREDENTIAL, ns, name);
@@ -72,29 +51,55 @@ static const struct object *touched_credential(struct world *w, struct str ns, s
                              arena_printf(&w->scratch, "%.*s-cacert", STR_ARG(name)));
 }
 
+/* Return a missing Credential of a Gateway's server, preferably one that the change touches, or one
+ * without a name. */
+static struct credential_place missing_credential(struct world *w, const struct server_tls *t,
+                                                  struct str ns)
+{
+    const struct credential_place own = {.ns = ns, .name = t->ca_cert_credential_name}, none = {0};
+    bool believes = t->mode == SERVER_TLS_MUTUAL || t->mode == SERVER_TLS_OPTIONAL_MUTUAL,
+         found = false;
+    struct credential_place p, missing = none;
+
+    for (size_t i = 0; lent_credential_at(t, ns, i, &p); i++) {
+        if (!gateways_has_certificate(w, p.ns, p.name) &&
+            (missing.name.n == 0 || touched_credential(w, p.ns, p.name)))
+            missing = p;
+        found = found || gateways_has_authorities(w, p.ns, p.name);
+    }
+    if (missing.name.n > 0)
+        return missing;
+    if (believes && own.name.n > 0)
+        return gateways_has_authorities(w, ns, own.name) ? none : own;
+    return believes && !found && lent_credential_at(t, ns, 0, &p) ? p : none;
+}
+
 /* A Gateway may be applied before its Credential, but deleting a Credential in use would close the
  * port. */
 static void check_server_credentials(struct world *w, const struct check *c,
                                      const struct server_tls *t, const struct object *o)
 {
-    struct str ns, name = STR_NONE;
+    struct credential_place missing = {0};
+    struct str ns;
     const struct node *at =
         check_member(t->node, t->credential_names_count > 0 ? "credentialNames" : "credentialName");
     const struct object *touched;
 
-    for (size_t i = 0; name.n == 0 && w->scope->gateway_ns(w->scope->arg, o, &i, &ns);)
-        name = gateway_reaches(o, ns) ? missing_credential(w, t, ns) : STR_NONE;
-    if (name.n == 0)
+    for (size_t i = 0; missing.name.n == 0 && w->scope->gateway_ns(w->scope->arg, o, &i, &ns);) {
+        if (gateway_reaches(o, ns))
+            missing = missing_credential(w, t, ns);
+    }
+    if (missing.name.n == 0)
         return;
-    touched = touched_credential(w, ns, name);
+    touched = touched_credential(w, missing.ns, missing.name);
     if (touched)
         world_fail_in_use(w, c, touched, STR(", which could not serve TLS without what it has"));
     else
-        WARN_AS(
-            c, FIND_NO_CREDENTIAL, at,
-            "there is no %.*s with what mode and names need: the server refuses all clients until "
-            "there is one",
-            STR_ARG(credential_label(w, ns, name)))
+        WARN_AS(c, FIND_NO_CREDENTIAL, at,
+                "there is no %.*s with what mode and names need: the server refuses %s until "
+                "there is one",
+                STR_ARG(credential_label(w, missing.ns, missing.name)),
+                t->credential_names_count > 1 ? "the clients that need it" : "all clients")
             ->hint = STR("a Credential is looked for in the namespace of the gateway's workload");
 }
 

@@ -5,6 +5,7 @@
 
 #include "mesh/analysis/parts.h"
 #include "mesh/expr/url.h"
+#include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 
@@ -38,15 +39,15 @@ static void file_gateway(const struct filing *f, struct str site)
     file(f, RELATED_SITE, site.n ? f->object->meta.name : STR_NONE);
     for (size_t i = 0; i < g->servers_count; i++) {
         const struct server_tls *t = g->servers[i].tls;
+        struct credential_place p;
 
         for (size_t k = 0; site.n && k < g->servers[i].hosts_count; k++)
             file(f, RELATED_SITE, g->servers[i].hosts[k]);
         if (!t)
             continue;
-        file(f, RELATED_CREDENTIAL, t->credential_name);
         file(f, RELATED_CREDENTIAL, t->ca_cert_credential_name);
-        for (size_t k = 0; k < t->credential_names_count; k++)
-            file(f, RELATED_CREDENTIAL, t->credential_names[k]);
+        for (size_t k = 0; lent_credential_at(t, STR_NONE, k, &p); k++)
+            file(f, RELATED_CREDENTIAL, p.name);
     }
 }
 

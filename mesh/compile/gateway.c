@@ -849,10 +849,10 @@ static bool passes_tls(const struct gate_server *g)
 /* TLS-ALPN-01: a chain beside the server's own, which may have no certificate yet. */
 static void open_challenge_chain(struct compiler *b, const struct local_service *s, const struct gate *gate, const struct gate_server *g, struct str name)
 {
-    struct server_tls tls = {.mode = SERVER_TLS_SIMPLE, .credential_name = compile_open_challenge(b, g->server->tls, s->ns)};
+    const struct server_tls tls = compile_open_challenges(b, g->server->tls, s->ns);
     struct listener *l;
 
-    if (tls.credential_name.n == 0)
+    if (tls.credential_names_count == 0)
         return;
     l = gate_listener(b, s, arena_printf(&b->tmp, "acme.%.*s", STR_ARG(name)), APP_TCP, gate, g);
     l->is_chain = l->is_for_acme = true;

@@ -415,9 +415,9 @@ bool compile_client_credential(struct compiler *b, struct arena *a, struct str n
 /* Returns NULL, or the reason why the server cannot be opened. */
 const char *compile_tls_end(struct compiler *b, struct arena *a, const struct server_tls *t,
                             struct str ns, bool is_http, struct tls_termination **out);
-/* Return the Credential with an open ACME challenge for one of the server's certificates, or empty.
- */
-struct str compile_open_challenge(struct compiler *b, const struct server_tls *t, struct str ns);
+/* Return settings whose credential_names answer the open ACME challenges of a server. */
+struct server_tls compile_open_challenges(struct compiler *b, const struct server_tls *t,
+                                          struct str ns);
 
 /* ---- listener.c: outbound and inbound ---- */
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/text.h"
@@ -10,6 +11,7 @@
 #include "mesh/compile/parts.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/tls_settings.h"
 
@@ -69,6 +71,10 @@ static void put_key(struct arena *a, struct tls_material *m, struct str prefix)
         else
             put_file(&text, t->file);
     }
+    for (size_t i = 0; i < m->further_count; i++) {
+        buf_adds(&text, i == 0 ? " further" : "");
+        put_digest(&text, m->further[i].pem);
+    }
     m->creds = arena_str(a, buf_str(&text));
     buf_done(&text);
 }
@@ -100,18 +106,27 @@ static bool take_certificate(struct arena *a, const struct credential *c, size_t
 {
     if (!c || !c->certificate.n)
         return false;
+    if (i >= COUNT(shown)) {
+        struct tls_text *pair = &m->further[m->further_count];
+
+        pair[0].pem = arena_str(a, c->certificate);
+        pair[1].pem = arena_str(a, c->private_key);
+        m->further_count += 2;
+        return true;
+    }
     take_text(a, m, shown[i].cert, c->certificate);
     take_text(a, m, shown[i].key, c->private_key);
     return true;
 }
 
 /* The authorities of the other side may be in a Credential of their own, "NAME-cacert". As in Istio, that comes first. */
-static bool take_authorities(struct compiler *b, struct arena *a, struct str ns, struct str name, struct tls_material *m)
+static bool take_authorities(struct compiler *b, struct arena *a, struct credential_place p, struct tls_material *m)
 {
-    const struct credential *c = find_credential(b, ns, arena_printf(&b->tmp, "%.*s-cacert", STR_ARG(name)));
+    const struct credential *c =
+        p.is_lent ? NULL : find_credential(b, p.ns, arena_printf(&b->tmp, "%.*s-cacert", STR_ARG(p.name)));
 
     if (!c || !c->ca_certificates.n)
-        c = find_credential(b, ns, name);
+        c = find_credential(b, p.ns, p.name);
     if (!c || !c->ca_certificates.n)
         return false;
     take_text(a, m, TLS_TEXT_CA, c->ca_certificates);
@@ -137,7 +152,8 @@ bool compile_client_credential(struct compiler *b, struct arena *a, struct str n
     struct tls_material got = {0};
     const char *kind = t->insecure_skip_verify ? "any" : "web";
 
-    if (!take_authorities(b, a, ns, t->credential_name, &got) && !t->insecure_skip_verify)
+    if (!take_authorities(b, a, (struct credential_place){.ns = ns, .name = t->credential_name}, &got) &&
+        !t->insecure_skip_verify)
         return false;
     if (t->mode == CLIENT_TLS_MUTUAL && !take_certificate(a, find_credential(b, ns, t->credential_name), 0, &got))
         return false;
@@ -182,35 +198,31 @@ static enum tls_client client_of(enum server_tls_mode mode)
     return TLS_CLIENT_NONE;
 }
 
-/* The Credentials that a server shows. */
-struct names {
-    const struct str *list;
-    size_t count;
-};
-
-static struct names names_of(const struct server_tls *t)
+static bool names_credentials(const struct server_tls *t)
 {
-    if (t->credential_names_count > 0)
-        return (struct names){t->credential_names, MIN(t->credential_names_count, COUNT(shown))};
-    return (struct names){&t->credential_name, t->credential_name.n ? 1 : 0};
+    return t->credential_names_count > 0 || t->credential_name.n > 0;
 }
 
+/* A server shows those of its Credentials that exist. */
 static const char *take_shown(struct compiler *b, struct arena *a, const struct server_tls *t, struct str ns,
                               struct tls_material *m)
 {
-    struct names names = names_of(t);
+    struct credential_place p;
+    size_t count = 0;
 
-    for (size_t i = 0; i < names.count; i++) {
-        if (!take_certificate(a, find_credential(b, ns, names.list[i]), i, m))
-            return "its credentialName is no Credential of the gateway's namespace with "
-                   "certificate and privateKey, or its ACME certificate is not issued yet (see "
-                   "`weft status` on a server)";
-    }
+    if (t->credential_names_count > COUNT(shown))
+        m->further = ARENA_ARRAY(a, 2 * t->credential_names_count, struct tls_text);
+    for (size_t i = 0; lent_credential_at(t, ns, i, &p); i++)
+        count += take_certificate(a, find_credential(b, p.ns, p.name), count, m);
+    if (names_credentials(t) && count == 0)
+        return "its credentialName is no Credential of the gateway's namespace with "
+               "certificate and privateKey, or its ACME certificate is not issued yet (see "
+               "`weft status` on a server)";
     for (size_t i = 0; i < MIN(t->certificates_count, COUNT(shown)); i++) {
         take_file(a, m, shown[i].cert, t->certificates[i].server_certificate);
         take_file(a, m, shown[i].key, t->certificates[i].private_key);
     }
-    if (names.count > 0 || t->certificates_count > 0)
+    if (count > 0 || t->certificates_count > 0)
         return NULL;
     take_file(a, m, TLS_TEXT_CERT, t->server_certificate);
     take_file(a, m, TLS_TEXT_KEY, t->private_key);
@@ -221,17 +233,17 @@ static const char *take_shown(struct compiler *b, struct arena *a, const struct 
 static const char *take_trusted(struct compiler *b, struct arena *a, const struct server_tls *t, struct str ns,
                                 struct tls_material *m)
 {
-    struct names names = names_of(t);
-    bool found = names.count == 0;
+    struct credential_place p = {.ns = ns, .name = t->ca_cert_credential_name};
+    bool found = !names_credentials(t);
 
-    if (t->ca_cert_credential_name.n && !take_authorities(b, a, ns, t->ca_cert_credential_name, m))
+    if (t->ca_cert_credential_name.n && !take_authorities(b, a, p, m))
         return "its caCertCredentialName is no Credential of the gateway's namespace with caCertificates";
     if (!t->ca_cert_credential_name.n) {
-        for (size_t i = 0; i < names.count && !found; i++)
-            found = take_authorities(b, a, ns, names.list[i], m);
+        for (size_t i = 0; !found && lent_credential_at(t, ns, i, &p); i++)
+            found = take_authorities(b, a, p, m);
         if (!found)
             return "no Credential that it names has caCertificates, which the mode needs";
-        if (names.count == 0)
+        if (!names_credentials(t))
             take_file(a, m, TLS_TEXT_CA, t->ca_certificates);
     }
     if (!m->texts[TLS_TEXT_CRL].pem.n) /* the list of a Credential goes with its authorities */
@@ -244,7 +256,7 @@ static const char *fill_material(struct compiler *b, struct arena *a, const stru
 {
     bool wants_ca = end->client == TLS_CLIENT_REQUIRED || end->client == TLS_CLIENT_OPTIONAL;
     struct tls_material *m = &end->material;
-    struct names names = names_of(t);
+    struct credential_place first;
     const char *why;
 
     if (end->client == TLS_CLIENT_MESH)
@@ -253,8 +265,9 @@ static const char *fill_material(struct compiler *b, struct arena *a, const stru
     if (!why && wants_ca)
         why = take_trusted(b, a, t, ns, m);
     put_key(a, m,
-            names.count ? arena_printf(&b->tmp, "credential:gateway:%.*s/%.*s", STR_ARG(ns), STR_ARG(names.list[0]))
-                        : STR("files:gateway"));
+            lent_credential_at(t, ns, 0, &first)
+                ? arena_printf(&b->tmp, "credential:gateway:%.*s/%.*s", STR_ARG(first.ns), STR_ARG(first.name))
+                : STR("files:gateway"));
     return why;
 }
 
@@ -318,15 +331,19 @@ const char *compile_tls_end(struct compiler *b, struct arena *a, const struct se
     return NULL;
 }
 
-struct str compile_open_challenge(struct compiler *b, const struct server_tls *t, struct str ns)
+struct server_tls compile_open_challenges(struct compiler *b, const struct server_tls *t, struct str ns)
 {
-    struct names names = names_of(t);
+    struct server_tls open = {.mode = SERVER_TLS_SIMPLE};
+    const size_t room = t->credential_names_count + 1;
+    struct credential_place p;
 
-    for (size_t i = 0; i < names.count; i++) {
-        struct str name = credential_challenge_name(&b->tmp, names.list[i]);
+    open.credential_names = ARENA_ARRAY(&b->tmp, room, struct str);
+    for (size_t i = 0; lent_credential_at(t, ns, i, &p); i++) {
+        const struct str name = credential_challenge_name(&b->tmp, p.name);
 
-        if (find_credential(b, ns, name))
-            return name;
+        if (find_credential(b, p.ns, name))
+            NEXT_SLOT(open.credential_names, open.credential_names_count, room) =
+                p.is_lent ? arena_printf(&b->tmp, LENT_CREDENTIAL "%.*s/%.*s", STR_ARG(p.ns), STR_ARG(name)) : name;
     }
-    return STR_NONE;
+    return open;
 }

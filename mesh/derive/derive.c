@@ -5,6 +5,7 @@
 #include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/derive/parts.h"
+#include "mesh/kinds/lent_credential.h"
 
 #define NAME_KEY_BYTES 512u /* more than a kind, a namespace and a name */
 
@@ -222,7 +223,8 @@ struct object_list derivation_rules(const struct derivation *d, struct object *c
     for (size_t i = 0; i < count; i++) {
         const struct object_meta *m = &objects[i]->meta;
 
-        if (derive_translates(m->kind) || (derive_is_reserved(m->name) && derivation_find(d, m)))
+        if (derive_translates(m->kind) || lent_credential_is_named(objects[i]) ||
+            (derive_is_reserved(m->name) && derivation_find(d, m)))
             continue;
         while (next < derived->count && compare_names(&derived->items[next]->meta, m) < 0)
             object_list_add(&out, a, derived->items[next++]);

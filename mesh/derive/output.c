@@ -5,7 +5,7 @@
 #include "mesh/derive/nodes.h"
 #include "mesh/derive/parts.h"
 #include "mesh/format/json.h"
-#include "mesh/kinds/gateway.h"
+#include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/virtual_service.h"
 
 /* The name for a listener, or with `host` for one of its hosts; in the mesh, for the host alone. */
@@ -33,10 +33,21 @@ static struct str gateway_name(const struct host *h, struct arena *a)
 
 /* ---- Gateways ---- */
 
-static void add_tls(struct arena *a, const struct gwapi_gateway *g, const struct gwapi_listener *l,
-                    struct node *tls)
+/* A certificate that is not lent gets a name that no Credential has. */
+static struct str certificate_name(struct arena *a, const struct derivation *d,
+                                   const struct object *gateway, const struct gwapi_ref *r)
 {
-    const struct gwapi_ref *authorities = verdict_authorities(g, l);
+    if (str_eq(verdict_namespace(gateway, r->ns), gateway->meta.ns))
+        return r->name;
+    return arena_printf(a, "%s%.*s/%.*s",
+                        verdict_permits_certificate(d, gateway, r) ? LENT_CREDENTIAL : "invalid://",
+                        STR_ARG(r->ns), STR_ARG(r->name));
+}
+
+static void add_tls(struct arena *a, const struct derivation *d, const struct object *gateway,
+                    const struct gwapi_listener *l, struct node *tls)
+{
+    const struct gwapi_ref *authorities = verdict_authorities(gateway->spec, l);
     const size_t count = verdict_certificate_count(l);
     struct node *names = count > 1 ? derived_list(a, tls, "credentialNames") : tls;
     struct str mode = labels_get(&l->tls->options, STR(GWAPI_TERMINATE_MODE));
@@ -47,12 +58,13 @@ static void add_tls(struct arena *a, const struct gwapi_gateway *g, const struct
         mode = authorities ? STR("MUTUAL") : STR("SIMPLE");
     derived_text(a, tls, "mode", mode);
     for (size_t i = 0; i < count; i++)
-        derived_text(a, names, count > 1 ? NULL : "credentialName", l->tls->certificates[i].name);
+        derived_text(a, names, count > 1 ? NULL : "credentialName",
+                     certificate_name(a, d, gateway, &l->tls->certificates[i]));
     if (authorities)
         derived_text(a, tls, "caCertCredentialName", authorities->name);
 }
 
-static struct node *gateway_node(struct arena *a, const struct host *h)
+static struct node *gateway_node(struct arena *a, const struct derivation *d, const struct host *h)
 {
     static const char *const protocols[] = {
         [GWAPI_HTTP] = "HTTP", [GWAPI_HTTPS] = "HTTPS", [GWAPI_TLS] = "TLS", [GWAPI_TCP] = "TCP"};
@@ -76,7 +88,7 @@ static struct node *gateway_node(struct arena *a, const struct host *h)
     if (g->addresses_count > 0 && g->addresses[0].value.n > 0)
         derived_text(a, server, "bind", g->addresses[0].value);
     if (l->tls)
-        add_tls(a, g, l, derived_map(a, server, "tls"));
+        add_tls(a, d, h->gateway->object, l, derived_map(a, server, "tls"));
     return root;
 }
 
@@ -87,7 +99,7 @@ struct decoded *output_gateway(struct deriving *x, const struct host *h)
     struct decoded *c;
 
     arena_init(&scratch);
-    root = gateway_node(&scratch, h);
+    root = gateway_node(&scratch, x->d, h);
     key_begin(x, "Gateway");
     key_number(x, h->gateway->created_ms);
     json_write(root, 0, &x->key);

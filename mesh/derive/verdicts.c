@@ -180,35 +180,49 @@ void verdict_each_backend(const struct object *route, backend_fn *visit, void *a
     }
 }
 
-static bool grants(const struct gwapi_grant *g, const struct object *route, struct str service)
+/* `to` is of the core group. */
+static bool grants(const struct gwapi_grant *g, const struct object *from, struct gwapi_ref to)
 {
+    const struct kind *k = from->meta.kind;
+    const struct str kind = k->id == KIND_KUBERNETES_GATEWAY ? STR("Gateway") : str_from(k->name);
     bool is_from = false, is_to = false;
 
     for (size_t i = 0; i < g->from_count && !is_from; i++)
-        is_from = str_eq(g->from[i].group, STR(GWAPI_GROUP)) &&
-                  str_eq(g->from[i].kind, str_from(route->meta.kind->name)) &&
-                  str_eq(g->from[i].ns, route->meta.ns);
+        is_from = str_eq(g->from[i].group, STR(GWAPI_GROUP)) && str_eq(g->from[i].kind, kind) &&
+                  str_eq(g->from[i].ns, from->meta.ns);
     for (size_t i = 0; i < g->to_count && is_from && !is_to; i++)
-        is_to = g->to[i].group.n == 0 && str_eq(g->to[i].kind, STR("Service")) &&
-                (g->to[i].name.n == 0 || str_eq(g->to[i].name, service));
+        is_to = g->to[i].group.n == 0 && str_eq(g->to[i].kind, to.kind) &&
+                (g->to[i].name.n == 0 || str_eq(g->to[i].name, to.name));
     return is_to;
+}
+
+static bool is_granted(const struct derivation *d, const struct object *from, struct gwapi_ref to)
+{
+    struct multimap_list list;
+
+    if (str_eq(verdict_namespace(from, to.ns), from->meta.ns))
+        return true;
+    list = multimap_get(&d->grants, to.ns);
+    for (size_t i = 0; i < list.count; i++) {
+        const struct source *grant = list.items[i];
+
+        if (grants(grant->object->spec, from, to))
+            return true;
+    }
+    return false;
 }
 
 bool verdict_permits(const struct derivation *d, const struct object *route,
                      const struct gwapi_backend *b)
 {
-    struct multimap_list list;
+    return is_granted(d, route,
+                      (struct gwapi_ref){.kind = STR("Service"), .ns = b->ns, .name = b->name});
+}
 
-    if (str_eq(verdict_namespace(route, b->ns), route->meta.ns))
-        return true;
-    list = multimap_get(&d->grants, b->ns);
-    for (size_t i = 0; i < list.count; i++) {
-        const struct source *grant = list.items[i];
-
-        if (grants(grant->object->spec, route, b->name))
-            return true;
-    }
-    return false;
+bool verdict_permits_certificate(const struct derivation *d, const struct object *gateway,
+                                 const struct gwapi_ref *certificate)
+{
+    return is_granted(d, gateway, *certificate);
 }
 
 struct str verdict_backend_host(const struct derivation *d, const struct object *route,

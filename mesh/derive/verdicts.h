@@ -81,6 +81,9 @@ struct str verdict_parent_host(const struct derivation *d, const struct object *
 
 /* The number of `tls.certificates` that are used. */
 size_t verdict_certificate_count(const struct gwapi_listener *l);
+/* Is it of the Gateway's namespace, or lent by a ReferenceGrant? */
+bool verdict_permits_certificate(const struct derivation *d, const struct object *gateway,
+                                 const struct gwapi_ref *certificate);
 /* The Credential with the authorities of client certificates, or NULL. */
 const struct gwapi_ref *verdict_authorities(const struct gwapi_gateway *g,
                                             const struct gwapi_listener *l);

@@ -233,10 +233,11 @@ static const struct finding_help codes[] = {
      "namespace, or the two have no host name in common. The route has no effect there, and its "
      "status says `Accepted: False`."},
     {FIND_NOT_PERMITTED, "",
-     "A route of the Gateway API may not use a backend of another namespace",
+     "A backend or certificate of another namespace has no ReferenceGrant",
      "The backend's namespace must consent with a ReferenceGrant from the route's kind and "
      "namespace to the Service. Until then, the backend's share of requests gets status 500 "
-     "(UNAVAILABLE for a GRPCRoute), and its share of connections is closed."},
+     "(UNAVAILABLE for a GRPCRoute), and its share of connections is closed. A listener needs a "
+     "grant from Gateway to Secret, and does without the certificate until then."},
     {FIND_ROUTE_CONFLICT, "IST0109",
      "Several VirtualServices have rules for one host",
      "Inside the mesh, the HTTP rules of several VirtualServices are not merged. For each port and "

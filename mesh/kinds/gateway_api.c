@@ -79,31 +79,31 @@ bool gwapi_selector_uses(const struct gwapi_selector *s, struct str key)
 
 static const struct field from_fields[] = {
     {"group", FIELD_STRING, SCHEMA_AT(gwapi_ref, group), .flags = FIELD_KEEPS_EMPTY, GWAPI_FREE,
-     .meaning = "API group of the routes: " GWAPI_GROUP "."},
+     .meaning = "API group of the documents: " GWAPI_GROUP "."},
     {"kind", FIELD_STRING, SCHEMA_AT(gwapi_ref, kind), .flags = FIELD_REQUIRED, GWAPI_FREE,
-     .meaning = "HTTPRoute, GRPCRoute, TLSRoute or TCPRoute."},
+     .meaning = "HTTPRoute, GRPCRoute, TLSRoute, TCPRoute or Gateway."},
     {"namespace", FIELD_STRING, SCHEMA_AT(gwapi_ref, ns), .flags = FIELD_REQUIRED,
-     .check = common_check_label, GWAPI_FREE, .meaning = "Namespace of the routes."},
+     .check = common_check_label, GWAPI_FREE, .meaning = "Namespace of the documents."},
 };
 static SCHEMA(from_schema, "ReferenceGrantFrom", gwapi_ref, from_fields);
 
 static const struct field to_fields[] = {
     {"group", FIELD_STRING, SCHEMA_AT(gwapi_ref, group), .flags = FIELD_KEEPS_EMPTY, GWAPI_FREE,
-     .meaning = "API group of the backends; empty for a Service."},
+     .meaning = "Empty for a Service or Secret."},
     {"kind", FIELD_STRING, SCHEMA_AT(gwapi_ref, kind), .flags = FIELD_REQUIRED, GWAPI_FREE,
-     .meaning = "Service."},
+     .meaning = "Service, or Secret, which stands for a Credential."},
     {"name", FIELD_STRING, SCHEMA_AT(gwapi_ref, name), SCHEMA_BOUNDS(1, 253),
      .flags = FIELD_BOUNDED, GWAPI_FREE,
-     .meaning = "One service; every service of the namespace when not given."},
+     .meaning = "Its name; all of the kind in this namespace when not given."},
 };
 static SCHEMA(to_schema, "ReferenceGrantTo", gwapi_ref, to_fields);
 
 static const struct field grant_fields[] = {
     {"from", FIELD_MESSAGES, SCHEMA_LIST(gwapi_grant, from), .message = &from_schema, .most = 16,
-     .flags = FIELD_REQUIRED, GWAPI_FREE, .meaning = "The routes that get the permission."},
+     .flags = FIELD_REQUIRED, GWAPI_FREE, .meaning = "The documents that get the permission."},
     {"to", FIELD_MESSAGES, SCHEMA_LIST(gwapi_grant, to), .message = &to_schema, .most = 16,
      .flags = FIELD_REQUIRED, GWAPI_FREE,
-     .meaning = "The services of this namespace that they may name as backends."},
+     .meaning = "The backends or certificates of this namespace that they may name."},
 };
 SCHEMA(gwapi_grant_schema, "ReferenceGrantSpec", gwapi_grant, grant_fields);
 

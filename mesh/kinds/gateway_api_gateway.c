@@ -8,7 +8,7 @@
 
 /* ---- listeners ---- */
 
-#define CREDENTIAL_ROWS(default_kind)                                                              \
+#define CREDENTIAL_ROWS(default_kind, namespace_meaning)                                           \
     {"group", FIELD_STRING, SCHEMA_AT(gwapi_ref, group), .flags = FIELD_KEEPS_EMPTY, GWAPI_FREE,   \
      .meaning = "Must be empty."},                                                                 \
     {"kind", FIELD_STRING, SCHEMA_AT(gwapi_ref, kind), SCHEMA_DEFAULT(default_kind), GWAPI_FREE,   \
@@ -16,9 +16,10 @@
     {"name", FIELD_STRING, SCHEMA_AT(gwapi_ref, name), .flags = FIELD_REQUIRED,                    \
      .check = common_check_name, GWAPI_FREE, .meaning = "Name of the Credential."},                \
     {"namespace", FIELD_STRING, SCHEMA_AT(gwapi_ref, ns), GWAPI_FREE,                              \
-     .meaning = "Must be the Gateway's own namespace."}
+     .meaning = namespace_meaning}
 
-static const struct field certificate_fields[] = {CREDENTIAL_ROWS("Secret")};
+static const struct field certificate_fields[] = {
+    CREDENTIAL_ROWS("Secret", "Another namespace than the Gateway's needs a ReferenceGrant there.")};
 static SCHEMA(certificate_schema, "SecretObjectReference", gwapi_ref, certificate_fields);
 
 static const struct field_value tls_modes[] = {
@@ -31,8 +32,9 @@ static const struct field listener_tls_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(gwapi_listener_tls, mode), .values = tls_modes, GWAPI_FREE,
      .meaning = "Whether the gateway ends TLS. Passthrough needs protocol TLS."},
     {"certificateRefs", FIELD_MESSAGES, SCHEMA_LIST(gwapi_listener_tls, certificates),
-     .message = &certificate_schema, .most = 2, GWAPI_FREE,
-     .meaning = "The certificate, or one with an RSA key and one with an ECDSA key."},
+     .message = &certificate_schema, .most = 64, GWAPI_FREE,
+     .meaning = "A client gets a certificate for its server name, with RSA or ECDSA as it "
+                "understands. Missing ones are skipped."},
     {"options", FIELD_LABELS, SCHEMA_AT(gwapi_listener_tls, options), .flags = FIELD_FREE_KEYS,
      GWAPI_BY_KIND,
      .meaning = "The only key is " GWAPI_TERMINATE_MODE ": SIMPLE, MUTUAL, OPTIONAL_MUTUAL or "
@@ -132,7 +134,8 @@ static SCHEMA(listener_schema, "Listener", gwapi_listener, listener_fields);
 
 /* ---- client certificates ---- */
 
-static const struct field authority_fields[] = {CREDENTIAL_ROWS("ConfigMap")};
+static const struct field authority_fields[] = {
+    CREDENTIAL_ROWS("ConfigMap", "Must be the Gateway's own namespace.")};
 static SCHEMA(authority_schema, "ObjectReference", gwapi_ref, authority_fields);
 
 static const struct field_value validation_modes[] = {
@@ -264,10 +267,6 @@ static void check_credential(const struct check *c, const struct gwapi_ref *r, s
              "kind \"%.*s\" of the group \"%.*s\" is not supported here: leave out kind and group, "
              "and name a Credential",
              STR_ARG(r->kind), STR_ARG(r->group));
-    else if (r->ns.n > 0 && !str_eq(r->ns, c->m->ns))
-        FAIL(c, check_member(r->node, "namespace"), FIND_UNSUPPORTED,
-             "a certificate of another namespace is not supported: create the Credential in %.*s",
-             STR_ARG(c->m->ns));
 }
 
 static void check_options(const struct check *c, const struct gwapi_listener_tls *t)
@@ -350,6 +349,11 @@ static void check_validation(const struct check *c, const struct gwapi_client_ch
             "several caCertificateRefs are not supported: put all authorities into one Credential");
     if (v && v->authorities_count > 0)
         check_credential(c, v->authorities, STR("ConfigMap Secret"));
+    if (v && v->authorities_count > 0 && v->authorities->ns.n > 0 &&
+        !str_eq(v->authorities->ns, c->m->ns))
+        FAIL(c, check_member(v->authorities->node, "namespace"), FIND_UNSUPPORTED,
+             "authorities of another namespace are not supported: create the Credential in %.*s",
+             STR_ARG(c->m->ns));
 }
 
 /* `port` 0: any. */

@@ -107,9 +107,10 @@ static const struct field tls_fields[] = {
     {"credentialName", FIELD_STRING, SCHEMA_AT(server_tls, credential_name), .editor = EDITOR_FREE,
      .meaning = "Credential in the gateway's namespace; authorities and crl may also be in "
                 "NAME-cacert. While it is missing, all clients are refused."},
-    {"credentialNames", FIELD_STRINGS, SCHEMA_LIST(server_tls, credential_names), .most = 2, .flags = FIELD_NOT_EMPTY,
+    {"credentialNames", FIELD_STRINGS, SCHEMA_LIST(server_tls, credential_names), .most = 64, .flags = FIELD_NOT_EMPTY,
      .editor = EDITOR_FREE,
-     .meaning = "Up to two Credentials, RSA and ECDSA, in place of credentialName: each client gets what it understands."},
+     .meaning = "Credentials in place of credentialName. A client gets one for its server name, with RSA or ECDSA as it "
+                "understands. Missing ones are skipped."},
     {"caCertCredentialName", FIELD_STRING, SCHEMA_AT(server_tls, ca_cert_credential_name),
      .editor = EDITOR_FREE,
      .meaning = "Credential with the authorities and crl of client certificates, in place of "

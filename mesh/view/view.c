@@ -10,6 +10,7 @@
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/rate_limit.h"
@@ -253,20 +254,19 @@ static void bind_rule(struct view_builder *x, struct map *bindings, const struct
     bind_l4(x, bindings, o, vs->tls, vs->tls_count);
 }
 
-static void put_server_certificate(struct view_builder *x, struct str ns, struct str name)
-{
-    put_credential(x, ns, name);
-    if (name.n)
-        put_one_credential(x, ns, credential_challenge_name(&x->arena, name));
-}
-
 static void put_server_credentials(struct view_builder *x, const struct server_tls *t,
                                    struct str ns)
 {
-    put_server_certificate(x, ns, t->credential_name);
+    struct credential_place p;
+
     put_credential(x, ns, t->ca_cert_credential_name);
-    for (size_t i = 0; i < t->credential_names_count; i++)
-        put_server_certificate(x, ns, t->credential_names[i]);
+    for (size_t i = 0; lent_credential_at(t, ns, i, &p); i++) {
+        if (p.is_lent)
+            put_one_credential(x, p.ns, p.name);
+        else
+            put_credential(x, p.ns, p.name);
+        put_one_credential(x, p.ns, credential_challenge_name(&x->arena, p.name));
+    }
 }
 
 static void put_credentials(struct view_builder *x, const struct gateway *g, struct str ns)

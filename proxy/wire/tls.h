@@ -53,6 +53,7 @@ struct tls_options {
     struct str curves;  /* of the key exchange, space-separated: X25519MLKEM768 P-256 P-384 P-521 X25519; others are left out; empty:
                            ours. Where the other side may show a certificate in TLS 1.2, the rest stays behind them, because the list
                            bounds its key too. X25519MLKEM768 alone means TLS 1.3 alone, and is an error if the library lacks it */
+    uint64_t hidden;       /* certificates that are not used, as from creds_hidden() */
     int64_t clock_stop_ms; /* after this moment, peers are verified as of it; 0: never */
     /* For sessions of the mesh: */
     struct str aliases; /* other names of our trust domain, space-separated */

@@ -81,6 +81,7 @@ static struct tls_context *context_new(bool is_server, struct creds *creds,
     c->alpn = options->alpn;
     c->clock_stop_ms = options->clock_stop_ms;
     c->creds = creds_ref(creds);
+    c->hidden = options->hidden;
     c->tickets = tickets ? tls_tickets_ref(tickets) : NULL;
     memcpy(c->pin, options->pin, sizeof(c->pin));
     c->revoked = revoked_ref(options->revoked);

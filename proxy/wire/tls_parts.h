@@ -69,6 +69,7 @@ struct tls_tickets {
 struct tls_context {
     atomic_uint refs;
     struct creds *creds;
+    uint64_t hidden; /* as in struct tls_options */
     struct tls_tickets *tickets; /* server; NULL for none */
     enum tls_peer peer;
     bool is_server;

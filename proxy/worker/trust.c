@@ -67,7 +67,7 @@ bool trust_review_client(struct worker *w, struct trust *t, struct tls *tls,
     id = worker_identity(w, is_foreign ? end->material.creds
                             : end      ? now->identity
                                        : tls_mesh_identity(tls));
-    d.context = id ? worker_server_context(w, id, is_foreign ? now : NULL) : NULL;
+    d.context = id ? worker_server_context(w, id, is_foreign ? now : NULL, STR_NONE) : NULL;
     if (end && d.context) {
         d.expect = &end->client_names;
         d.pins = &end->client_pins;

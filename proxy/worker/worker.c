@@ -269,8 +269,10 @@ static const char *const *gateway_alpn(const struct listener *chain)
     return chain->http ? http : NULL;
 }
 
+/* `key` tells apart the contexts of `id`. */
 static struct tls_context *gateway_tls_context(struct worker *w, struct worker_identity *id,
-                                        const struct listener *chain)
+                                               const struct listener *chain, uint64_t hidden,
+                                               struct str key)
 {
     static const enum tls_peer peers[] = {[TLS_CLIENT_NONE] = TLS_PEER_NONE,
                                           [TLS_CLIENT_OPTIONAL] = TLS_PEER_CLIENT_OPTIONAL,
@@ -282,8 +284,9 @@ static struct tls_context *gateway_tls_context(struct worker *w, struct worker_i
                                         .max_version = end->max_version,
                                         .curves = end->curves,
                                         .ciphers = end->ciphers,
+                                        .hidden = hidden,
                                         .revoked = w->proxy->revoked};
-    struct tls_context *context = map_get(&id->gates, end->key);
+    struct tls_context *context = map_get(&id->gates, key);
     struct err err;
 
     if (context)
@@ -297,7 +300,24 @@ static struct tls_context *gateway_tls_context(struct worker *w, struct worker_i
         return NULL;
     }
     problem_clear_on(chain->name, PROBLEM_TLS_UNUSABLE);
-    map_put(&id->gates, end->key, context);
+    map_put(&id->gates, key, context);
+    return context;
+}
+
+static struct tls_context *choose_gateway_context(struct worker *w, struct worker_identity *id,
+                                                  const struct listener *chain,
+                                                  struct str server_name)
+{
+    const uint64_t hidden = creds_hidden(id->creds, server_name);
+    struct tls_context *context;
+    struct buf key;
+
+    if (hidden == 0)
+        return gateway_tls_context(w, id, chain, 0, chain->tls->key);
+    buf_init(&key, SIZE_MAX / 2);
+    buf_printf(&key, "%.*s #%llx", STR_ARG(chain->tls->key), (unsigned long long)hidden);
+    context = gateway_tls_context(w, id, chain, hidden, buf_str(&key));
+    buf_done(&key);
     return context;
 }
 
@@ -317,7 +337,7 @@ static void report_mesh_context(const struct worker *w, const struct worker_iden
 }
 
 struct tls_context *worker_server_context(struct worker *w, struct worker_identity *id,
-                                          const struct listener *chain)
+                                          const struct listener *chain, struct str server_name)
 {
     struct tls_authority authorities[TLS_RULE_AUTHORITIES_MAX];
     struct tls_options options = {.peer = TLS_PEER_REQUIRED,
@@ -328,7 +348,7 @@ struct tls_context *worker_server_context(struct worker *w, struct worker_identi
     struct err err;
 
     if (chain)
-        return gateway_tls_context(w, id, chain);
+        return choose_gateway_context(w, id, chain, server_name);
     if (!id->server) {
         tls_choice_mesh(tls_rules(w), &options, authorities);
         id->server = tls_server_context(id->creds, id->tickets, &options, &err);

@@ -286,9 +286,10 @@ struct str worker_labels(const struct worker *w, struct str identity);
 bool worker_has_snap(const struct worker *w, const struct snap *s);
 /* NULL: no certificate for this identity. */
 struct worker_identity *worker_identity(struct worker *w, struct str uri);
-/* The server context for the gateway server `chain`, or for the mesh if that is NULL. */
+/* The server context for the gateway server `chain`, or for the mesh if that is NULL. A gateway
+ * chooses its certificate by `server_name`, which may be empty. */
 struct tls_context *worker_server_context(struct worker *w, struct worker_identity *id,
-                                          const struct listener *chain);
+                                          const struct listener *chain, struct str server_name);
 struct tls_context *worker_client_context(struct worker *w, struct worker_identity *id,
                                           unsigned protocol, enum client_offer offer,
                                           bool asks_refusal);

@@ -47,6 +47,8 @@ struct entry {
     char *paths[TLS_TEXTS]; /* NULL: none */
     struct look looks[TLS_TEXTS];
     struct str texts[TLS_TEXTS]; /* owned; of Credentials, and the files as they are in `creds` */
+    struct str *further; /* owned, as in struct tls_material */
+    size_t further_count;
     unsigned unused; /* by so many snapshots in force, the last ones */
     struct creds *creds; /* in force; NULL: none */
     char *failure;       /* of the last read, or NULL */
@@ -197,13 +199,17 @@ static const char *faulty_name(const struct entry *e, const struct str texts[TLS
 /* Put these texts in force, or change nothing. */
 static int install(struct entry *e, const struct str texts[TLS_TEXTS], struct err *err)
 {
-    struct creds *c =
-        creds_make(&(struct creds_texts){.shown = {{texts[TLS_TEXT_CERT], texts[TLS_TEXT_KEY]},
-                                                   {texts[TLS_TEXT_CERT_2], texts[TLS_TEXT_KEY_2]}},
-                                         .roots = texts[TLS_TEXT_CA],
-                                         .crl = texts[TLS_TEXT_CRL]},
-                   err);
+    struct creds_texts all = {.shown = {{texts[TLS_TEXT_CERT], texts[TLS_TEXT_KEY]},
+                                        {texts[TLS_TEXT_CERT_2], texts[TLS_TEXT_KEY_2]}},
+                              .roots = texts[TLS_TEXT_CA],
+                              .crl = texts[TLS_TEXT_CRL]};
+    struct creds *c;
 
+    for (size_t i = 0, at = 2; i < e->further_count && at < CREDS_SHOWN_MAX; i += 2, at++) {
+        all.shown[at].chain = e->further[i];
+        all.shown[at].key = e->further[i + 1];
+    }
+    c = creds_make(&all, err);
     if (!c)
         return err_wrap(err, "%s", faulty_name(e, texts));
     if (creds_unread_roots(c).n > 0)
@@ -316,6 +322,8 @@ static void drop_texts(struct entry *e)
 {
     for (size_t i = 0; i < TLS_TEXTS; i++)
         drop_text(&e->texts[i]);
+    for (size_t i = 0; i < e->further_count; i++)
+        drop_text(&e->further[i]);
 }
 
 static bool has_files(const struct entry *e)
@@ -337,6 +345,10 @@ static struct entry *entry_new(struct tls_files *f, const struct tls_material *m
         e->paths[i] = m->texts[i].file.n ? str_dup(m->texts[i].file) : NULL;
         e->texts[i] = str_copy(m->texts[i].pem);
     }
+    e->further = mem_zalloc((m->further_count + 1) * sizeof(*e->further));
+    e->further_count = m->further_count;
+    for (size_t i = 0; i < m->further_count; i++)
+        e->further[i] = str_copy(m->further[i].pem);
     if (m->system_authorities)
         e->paths[TLS_TEXT_CA] = str_dup(str_from(web_client_authorities()));
     return e;
@@ -352,6 +364,7 @@ static void entry_free(struct entry *e)
     creds_unref(e->creds);
     mem_free(e->failure);
     drop_texts(e);
+    mem_free(e->further);
     for (size_t i = 0; i < TLS_TEXTS; i++)
         mem_free(e->paths[i]);
     mem_free(e);

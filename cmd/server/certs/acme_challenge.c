@@ -6,8 +6,8 @@
 #include "mesh/expr/match.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/credential.h"
-#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/lent_credential.h"
 #include "mesh/snapshot/snapshot.h"
 #include "pki/cert.h"
 #include "pki/cert_write.h"
@@ -17,13 +17,12 @@
 #define HTTP_PORT  80
 #define HTTPS_PORT 443
 
-/* Other kinds have no servers, and neither has a Gateway that is limited to another namespace. */
-static const struct gateway *gateway_of(const struct acme_scope *s, const struct object *o)
+/* Other kinds have no servers. */
+static const struct gateway *gateway_of(const struct object *o)
 {
     static const struct gateway none;
 
-    return o->meta.kind->id == KIND_GATEWAY && gateway_reaches(o, s->credential->meta.ns) ? o->spec
-                                                                                          : &none;
+    return o->meta.kind->id == KIND_GATEWAY ? o->spec : &none;
 }
 
 static struct str without_namespace(struct str host)
@@ -34,13 +33,19 @@ static struct str without_namespace(struct str host)
     return host;
 }
 
-static bool uses(const struct gateway_server *s, const struct object *credential)
+/* `s` is a server of `gateway`. */
+static bool uses(const struct object *gateway, const struct gateway_server *s,
+                 const struct object *credential)
 {
-    for (size_t i = 0; s->tls && i < s->tls->credential_names_count; i++) {
-        if (str_eq(s->tls->credential_names[i], credential->meta.name))
+    const struct object_meta *m = &credential->meta;
+    const struct str ns = gateway_reaches(gateway, m->ns) ? m->ns : gateway->meta.ns;
+    struct credential_place p;
+
+    for (size_t i = 0; s->tls && lent_credential_at(s->tls, ns, i, &p); i++) {
+        if (str_eq(p.ns, m->ns) && str_eq(p.name, m->name))
             return true;
     }
-    return s->tls && str_eq(s->tls->credential_name, credential->meta.name);
+    return false;
 }
 
 /* ---- hosts ---- */
@@ -71,11 +76,14 @@ static void collect_names(const struct acme_scope *s, struct names *out)
     for (size_t i = 0; i < acme->hosts_count; i++)
         add_name(out, acme->hosts[i]);
     for (size_t i = 0; acme->hosts_count == 0 && i < s->count; i++) {
-        const struct gateway *g = gateway_of(s, s->objects[i]);
+        const struct object *o = s->objects[i];
+        const struct gateway *g = gateway_of(o);
 
-        for (size_t k = 0; k < g->servers_count; k++) {
-            for (size_t h = 0; uses(&g->servers[k], s->credential) && h < g->servers[k].hosts_count;
-                 h++)
+        /* A Gateway that has borrowed the certificate does not choose its hosts. */
+        for (size_t k = 0; k < g->servers_count && gateway_reaches(o, s->credential->meta.ns);
+             k++) {
+            for (size_t h = 0;
+                 uses(o, &g->servers[k], s->credential) && h < g->servers[k].hosts_count; h++)
                 add_name(out, without_namespace(g->servers[k].hosts[h]));
         }
     }
@@ -133,14 +141,18 @@ bool acme_hosts_cover(struct str list, struct str host)
 
 /* ---- the type of challenge ---- */
 
-static bool can_answer(const struct acme_scope *scope, const struct gateway *g,
+static bool can_answer(const struct acme_scope *scope, const struct object *o,
                        const struct acme_host *host, uint32_t port)
 {
+    const struct gateway *g = gateway_of(o);
+
     for (size_t i = 0; i < g->servers_count; i++) {
         const struct gateway_server *s = &g->servers[i];
-        bool fits = (port == ANY_PORT || s->port.number == port) &&
-                    (host->challenge == ACME_HTTP ? str_eq(s->port.protocol, STR("HTTP"))
-                                                  : uses(s, scope->credential));
+        bool fits =
+            (port == ANY_PORT || s->port.number == port) &&
+            (host->challenge == ACME_HTTP ? str_eq(s->port.protocol, STR("HTTP")) &&
+                                                gateway_reaches(o, scope->credential->meta.ns)
+                                          : uses(o, s, scope->credential));
 
         for (size_t k = 0; fits && k < s->hosts_count; k++) {
             if (match_host(without_namespace(s->hosts[k]), host->name))
@@ -155,7 +167,7 @@ static bool is_served(const struct acme_scope *s, const struct acme_host *host, 
     if (host->challenge == ACME_DNS)
         return acme_zone_find(s->settings, host->name) != NULL;
     for (size_t i = 0; i < s->count && !str_has(host->name, '*'); i++) {
-        if (can_answer(s, gateway_of(s, s->objects[i]), host, port))
+        if (can_answer(s, s->objects[i], host, port))
             return true;
     }
     return false;
@@ -240,7 +252,7 @@ static void write_virtual_service(const struct acme_scope *s, const struct acme_
     for (size_t i = 0; i < s->count; i++) {
         const struct object *o = s->objects[i];
 
-        if (can_answer(s, gateway_of(s, o), c->host, ANY_PORT))
+        if (can_answer(s, o, c->host, ANY_PORT))
             json_strf(w, NULL, "%.*s/%.*s", STR_ARG(o->meta.ns), STR_ARG(o->meta.name));
     }
     json_end(w);

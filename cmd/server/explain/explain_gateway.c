@@ -63,6 +63,8 @@ static void explain_handshake(struct explanation *e, const struct listener *l)
     e->lacks_name = texts && texts[TLS_TEXT_CERT].pem.n && name.n &&
                     !may_have_name(&texts[TLS_TEXT_CERT], name) &&
                     !may_have_name(&texts[TLS_TEXT_CERT_2], name);
+    for (size_t i = 0; l->tls && e->lacks_name && i < l->tls->material.further_count; i += 2)
+        e->lacks_name = !may_have_name(&l->tls->material.further[i], name);
     if (e->lacks_name)
         explain_add_step(
             e, STEP_CLIENT,

@@ -89,7 +89,7 @@ static int set_certificates(struct mbed_context *m, struct err *err)
         mbedtls_ssl_conf_ca_chain(&m->conf, cert_mbedtls(roots), NULL);
     /* Of two, mbedTLS shows the one that fits what the client offers. */
     for (size_t i = 0; i < CREDS_SHOWN_MAX && rc == 0; i++) {
-        if (creds_chain(creds, i))
+        if (creds_chain(creds, i) && !(m->common.hidden >> i & 1))
             rc = mbedtls_ssl_conf_own_cert(&m->conf, cert_mbedtls(creds_chain(creds, i)),
                                            key_mbedtls(creds_key(creds, i)));
     }

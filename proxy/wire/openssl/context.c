@@ -217,7 +217,7 @@ int tls_library_configure(struct tls_context *c, struct err *err)
     for (size_t i = 0; i < CREDS_SHOWN_MAX; i++) {
         const struct cert_chain *chain = creds_chain(c->creds, i);
 
-        if (chain && !add_certificate(ctx, chain, creds_key(c->creds, i)))
+        if (chain && !(c->hidden >> i & 1) && !add_certificate(ctx, chain, creds_key(c->creds, i)))
             return openssl_err(
                 err, ERR_INVALID,
                 SSL_CTX_get_security_level(ctx) > 0

@@ -401,6 +401,9 @@ void envoy_server_tls(struct translator *t, struct msg socket, const struct list
     add_parameters(common, end->min_version, end->max_version, end->ciphers, end->curves);
     add_certificate(t, common, l->name, "certificate", &end->material.texts[TLS_TEXT_CERT]);
     add_certificate(t, common, l->name, "certificate-2", &end->material.texts[TLS_TEXT_CERT_2]);
+    for (size_t i = 0; i < end->material.further_count; i += 2)
+        add_certificate(t, common, l->name, arena_printf(&t->arena, "certificate-%zu", i / 2 + 3).p,
+                        &end->material.further[i]);
     if (end->client == TLS_CLIENT_NONE) {
         keep_tickets(t, m, &end->material);
         return;

@@ -134,6 +134,18 @@ def test_a_listener_of_the_gateway_api_gets_its_certificate(m):
         m.delete(kind, name)
 
 
+def test_a_lent_credential_gets_its_certificate_at_the_gateway_that_borrows_it(m):
+    secure = gw.listener(443, "HTTPS", tls={"certificateRefs": [{"name": "lent", "namespace": "certs"}]})
+    borrower = {"group": gw.GROUP, "kind": "Gateway", "namespace": "default"}
+    grant = gw.document("ReferenceGrant", "certs/lent", {"from": [borrower], "to": [{"group": "", "kind": "Secret"}]})
+    lent = credential(m, "lent").replace("name: lent", "name: lent, namespace: certs") + "    hosts: [api.test]\n"
+    m.apply("\n---\n".join([*map(json.dumps, (gw.gateway("default/edge", secure), grant)), lent]))
+    assert b"Pebble" in wait_until("there is a certificate", lambda: shown(m, "api.test"), 60)
+    m.delete("gtw", "edge")
+    for kind in ("referencegrant", "credential"):
+        assert m.control.weft("delete", kind, "lent", "-n", "certs").returncode == 0
+
+
 def test_a_host_without_port_80_is_validated_by_tls(m):
     m.apply(credential(m, "bank") + "    hosts: [bank.test]\n")
     wait_until("status says what is missing", lambda: "cannot validate bank.test" in problems(m))

@@ -295,7 +295,8 @@ TEST(what_a_server_shows_and_whom_it_believes)
         const char *texts[TLS_TEXTS]; /* NULL: none; all: it is not opened */
     } rows[] = {
         {"mode: SIMPLE, credentialNames: [bare, both]", "credential:gateway:edge/bare cert#", {NULL, NULL, "B", "B", "A", "A"}},
-        {"mode: SIMPLE, credentialNames: [bare, none]", NULL, {NULL}},
+        {"mode: SIMPLE, credentialNames: [none, bare]", "credential:gateway:edge/none cert#", {NULL, NULL, "B", "B"}},
+        {"mode: SIMPLE, credentialNames: [none, clients]", NULL, {NULL}},
         {"mode: MUTUAL, caCertificates: /ca, caCrl: /crl, tlsCertificates: [{serverCertificate: /1, privateKey: /2}, "
          "{serverCertificate: /3, privateKey: /4}]",
          "files:gateway ca=/ca crl=/crl cert=/1 key=/2 cert2=/3 key2=/4", {"/ca", "/crl", "/1", "/2", "/3", "/4"}},

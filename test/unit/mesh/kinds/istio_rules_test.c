@@ -235,7 +235,7 @@ TEST(servers_and_their_certificates)
          {"mode: SIMPLE, credentialName: a", NULL}, {"mode: SIMPLE", "serverCertificate"},
          {"mode: PASSTHROUGH, tlsCertificates: [{}]", "~not used"},
          {"mode: SIMPLE, tlsCertificates: [{serverCertificate: a}]", "privateKey"},
-         {"mode: SIMPLE, credentialNames: [a, b]", NULL}, {"mode: SIMPLE, credentialNames: [a, b, c]", "at most 2"},
+         {"mode: SIMPLE, credentialNames: [a, b]", NULL}, {"mode: SIMPLE, credentialNames: [a, b, c]", NULL},
          {"mode: SIMPLE, credentialName: a, credentialNames: []", "not be empty"},
          {"mode: PASSTHROUGH, credentialName: a, credentialNames: [b]", "only one of"},
          {"mode: PASSTHROUGH, credentialName: a, caCrl: b", "caCrl"}, {"mode: ISTIO_MUTUAL, caCrl: a", "~no effect"},

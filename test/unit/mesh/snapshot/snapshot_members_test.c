@@ -33,6 +33,8 @@ static const struct {
     {"token_rule", "keys"},  /* `keys_id` is their hash */
     {"authorizer", "users"}, /* `users_digest` is of these two */
     {"authorizer", "user_count"},
+    {"tls_material", "further"}, /* `creds` has the digests */
+    {"tls_material", "further_count"},
     {"policy_set", "index"},    /* made of the rules */
     {"route", "filters"},       /* made of `fault` and `cors` */
     {"route_rewrite", "regex"}, /* made of `pattern` */
