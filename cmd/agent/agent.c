@@ -73,6 +73,7 @@
 #include "mesh/os/crash_record.h"
 #include "mesh/os/deputy.h"
 #include "mesh/os/file.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
 #include "mesh/os/problems.h"
@@ -534,9 +535,34 @@ static void write_backends(const struct agent *a, struct json_writer *w)
     buf_done(&words);
 }
 
+/* A lost address counts for a while, so that the move of a floating one leaves no gap in the status
+ * of its Gateway. */
+static void write_absent_binds(const struct agent *a, struct json_writer *w)
+{
+    const struct snapshot *s = a->state.snapshot;
+    char text[ADDR_TEXT_MAX];
+    struct buf words;
+
+    buf_init(&words, LIMIT_OBJECT_BYTES);
+    for (size_t i = 0; s && i < s->listener_count; i++) {
+        const struct listener *l = s->listeners[i];
+        struct addr ip = l->at;
+
+        ip.port = 0;
+        if (l->kind == LISTENER_GATEWAY && !l->socket.n && !addr_is_any(&l->at) &&
+            !addr_is_loopback(&l->at) && !host_addresses_has(&a->addresses, &ip) &&
+            !str_has_word(buf_str(&words), str_from(addr_format_ip(&l->at, text))) &&
+            !local_address_exists(&l->at))
+            buf_printf(&words, "%s ", text);
+    }
+    json_str_if(w, "absentBinds", buf_str(&words));
+    buf_done(&words);
+}
+
 static void write_problems(struct agent *a, struct json_writer *w)
 {
     problems_write(&a->parts, w);
+    write_absent_binds(a, w);
     write_backends(a, w);
     ports_write_taken(a->parts.ports, w);
     json_flag(w, "unsaved", a->has_save_failed);

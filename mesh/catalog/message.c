@@ -61,7 +61,7 @@ static const struct {
     [MESSAGE_PROBLEMS] = {"problems",
                           {"capture:string certificateNotAfter:string problems:array notes:array "
                            "problemCodes:array noteCodes:array drains:array takenPorts:array "
-                           "openBackends:string closedBackends:string "
+                           "absentBinds:string openBackends:string closedBackends:string "
                            "lacksFirewallChecks:boolean unsaved:boolean",
                            NULL}},
     [MESSAGE_PLAINTEXT] = {"plaintext", {"callers:array", NULL}},

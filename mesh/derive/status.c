@@ -2,6 +2,8 @@
 
 #include "mesh/derive/nodes.h"
 #include "mesh/derive/parts.h"
+#include "mesh/kinds/credential.h"
+#include "mesh/kinds/gateway.h"
 
 #define CONTROLLER_NAME "weft/gateway"
 
@@ -10,13 +12,20 @@ struct reporting {
     const struct source *source;
     const struct derive_facts *facts;
     struct arena *a;
+    struct derive_fault *worst;
 };
 
 /* Why a condition does not hold. */
 struct flaw {
     const char *reason; /* NULL: it holds */
     struct str message;
+    enum derive_grade grade;
 };
+
+static struct flaw incomplete(const char *reason, struct str message)
+{
+    return (struct flaw){reason, message, DERIVE_INCOMPLETE};
+}
 
 static void add_condition(const struct reporting *r, struct node *list, const char *type,
                           struct flaw flaw)
@@ -27,50 +36,124 @@ static void add_condition(const struct reporting *r, struct node *list, const ch
     derived_text(r->a, c, "status", flaw.reason ? STR("False") : STR("True"));
     derived_text(r->a, c, "reason", str_from(flaw.reason ? flaw.reason : type));
     derived_text(r->a, c, "message", flaw.reason ? flaw.message : STR(""));
+    if (flaw.reason && flaw.grade > r->worst->grade)
+        *r->worst = (struct derive_fault){flaw.grade, flaw.message};
 }
 
 /* ---- Gateways ---- */
 
-static struct flaw credential_flaw(const struct reporting *r, const struct gwapi_ref *ref,
-                                   const char *reason)
+static struct flaw certificate_flaw(const struct reporting *r, const struct gwapi_ref *ref)
 {
+    const struct str ns = verdict_namespace(r->source->object, ref->ns);
+    const struct credential *c;
+
+    if (!verdict_permits_certificate(r->d, r->source->object, ref))
+        return incomplete("RefNotPermitted",
+                          arena_printf(r->a, "no ReferenceGrant permits the Credential %.*s/%.*s",
+                                       STR_ARG(ns), STR_ARG(ref->name)));
+    c = r->facts->credential(r->facts->arg, ns, ref->name);
+    if (c && c->certificate.n > 0)
+        return (struct flaw){0};
+    return incomplete("InvalidCertificateRef",
+                      arena_printf(r->a, "there is no Credential %.*s/%.*s with a certificate",
+                                   STR_ARG(ns), STR_ARG(ref->name)));
+}
+
+static struct flaw authorities_flaw(const struct reporting *r, const struct gwapi_listener *l)
+{
+    const struct gwapi_ref *ref = verdict_authorities(r->source->object->spec, l);
     const struct str ns = r->source->object->meta.ns;
 
-    if (!ref || r->facts->has_credential(r->facts->arg, ns, ref->name))
+    for (size_t i = 0; ref && i < 2; i++) {
+        const struct credential *c = r->facts->credential(
+            r->facts->arg, ns,
+            arena_printf(r->a, "%.*s%s", STR_ARG(ref->name), i ? "-cacert" : ""));
+
+        if (c && c->ca_certificates.n > 0)
+            ref = NULL;
+    }
+    if (!ref)
         return (struct flaw){0};
-    return (struct flaw){reason, arena_printf(r->a, "there is no Credential %.*s/%.*s", STR_ARG(ns),
-                                              STR_ARG(ref->name))};
+    return incomplete("InvalidCACertificateRef",
+                      arena_printf(r->a, "there is no Credential %.*s/%.*s with authorities",
+                                   STR_ARG(ns), STR_ARG(ref->name)));
 }
 
-static struct flaw tls_flaw(const struct reporting *r, const struct gwapi_listener *l)
-{
-    struct flaw flaw = credential_flaw(r, verdict_authorities(r->source->object->spec, l),
-                                       "InvalidCACertificateRef");
+struct listener_flaws {
+    struct flaw accepted, programmed, resolved;
+};
 
-    for (size_t i = 0; !flaw.reason && i < verdict_certificate_count(l); i++)
-        flaw = credential_flaw(r, &l->tls->certificates[i], "InvalidCertificateRef");
-    return flaw;
+/* A listener serves with those of its certificates that exist. */
+static struct listener_flaws flaws_of_documents(const struct reporting *r, size_t index)
+{
+    const struct gwapi_gateway *g = r->source->object->spec;
+    const struct gwapi_listener *l = &g->listeners[index];
+    const struct str problem = r->source->listeners[index].problem;
+    struct listener_flaws f = {.resolved = authorities_flaw(r, l)};
+    bool has_certificate = verdict_certificate_count(l) == 0;
+
+    if (problem.n)
+        f.accepted = incomplete("UnsupportedValue", problem);
+    else if (f.resolved.reason)
+        f.accepted = incomplete("NoValidCACertificate", f.resolved.message);
+    for (size_t i = 0; i < verdict_certificate_count(l); i++) {
+        const struct flaw flaw = certificate_flaw(r, &l->tls->certificates[i]);
+
+        has_certificate |= !flaw.reason;
+        f.resolved = f.resolved.reason ? f.resolved : flaw;
+    }
+    if (f.accepted.reason || !has_certificate)
+        f.programmed =
+            incomplete("Invalid", f.accepted.reason ? f.accepted.message : f.resolved.message);
+    if (!f.resolved.reason && verdict_unsuitable_kind(l))
+        f.resolved =
+            (struct flaw){.reason = "InvalidRouteKinds",
+                          .message = STR("allowedRoutes.kinds has a kind for another protocol")};
+    return f;
 }
 
-/* Returns why the listener is not programmed. */
-static struct flaw add_listener(const struct reporting *r, size_t index, struct node *to)
+static void add_flaws_of_hosts(struct listening l, struct listener_flaws *f)
 {
-    const struct gwapi_listener *l = listener_at(r->source, index);
+    switch (l.state) {
+    case LISTENING_NO_HOST:
+        f->programmed = incomplete("Pending", l.why);
+        break;
+    case LISTENING_AWAY:
+    case LISTENING_BEHIND:
+        f->programmed = (struct flaw){"Pending", l.why, DERIVE_FAILING};
+        break;
+    case LISTENING_LEFT_OUT:
+        f->accepted = (struct flaw){"UnsupportedValue", l.why, DERIVE_FAILING};
+        f->programmed = (struct flaw){"Invalid", l.why, DERIVE_FAILING};
+        break;
+    case LISTENING_NO_PORT:
+        f->accepted = (struct flaw){"PortUnavailable", l.why, DERIVE_FAILING};
+        f->programmed = (struct flaw){"Invalid", l.why, DERIVE_FAILING};
+        break;
+    case LISTENING_PENDING:
+        f->programmed = (struct flaw){"Pending", l.why, DERIVE_WELL};
+        break;
+    case LISTENING_OPEN:
+        break;
+    }
+}
+
+/* `port` has what the listeners share. Returns why the listener does not program its Gateway. */
+static struct flaw add_listener(const struct reporting *r, size_t index, struct listening_port port,
+                                struct node *to)
+{
+    const struct gwapi_gateway *g = r->source->object->spec;
+    const struct gwapi_listener *l = &g->listeners[index];
     const struct listener_state *state = &r->source->listeners[index];
-    struct flaw accepted = {0}, programmed = {0}, resolved = tls_flaw(r, l);
+    struct listener_flaws f = flaws_of_documents(r, index);
+    struct listening hosts = {.state = LISTENING_OPEN};
     struct node *list;
 
-    if (state->problem.n)
-        accepted = (struct flaw){"UnsupportedValue", state->problem};
-    else if (verdict_authorities(r->source->object->spec, l) && resolved.reason &&
-             strcmp(resolved.reason, "InvalidCACertificateRef") == 0)
-        accepted = (struct flaw){"NoValidCACertificate", resolved.message};
-    if (accepted.reason || resolved.reason)
-        programmed =
-            (struct flaw){"Invalid", accepted.reason ? accepted.message : resolved.message};
-    if (!resolved.reason && verdict_unsuitable_kind(l))
-        resolved = (struct flaw){"InvalidRouteKinds",
-                                 STR("allowedRoutes.kinds has a kind for another protocol")};
+    port.number = l->port;
+    port.derived = state->gateways;
+    if (!f.programmed.reason)
+        hosts = r->facts->listening(r->facts->arg, &port);
+    add_flaws_of_hosts(hosts, &f);
     derived_text(r->a, to, "name", l->name);
     derived_number(r->a, to, "attachedRoutes", (int64_t)state->route_count);
     list = derived_list(r->a, to, "supportedKinds");
@@ -81,45 +164,82 @@ static struct flaw add_listener(const struct reporting *r, size_t index, struct 
         derived_text(r->a, list->last, "kind", str_from(kind_get(kind)->name));
     }
     list = derived_list(r->a, to, "conditions");
-    add_condition(r, list, "Accepted", accepted);
-    add_condition(r, list, "Programmed", programmed);
-    add_condition(r, list, "ResolvedRefs", resolved);
-    return programmed;
+    add_condition(r, list, "Accepted", f.accepted);
+    add_condition(r, list, "Programmed", f.programmed);
+    add_condition(r, list, "ResolvedRefs", f.resolved);
+    if (hosts.state == LISTENING_NO_PORT && port.bind.n > 0)
+        f.programmed.reason = "AddressNotUsable";
+    return f.programmed;
 }
 
-/* A Gateway is programmed if a host serves it, and at least one listener works. */
+/* A Gateway of Istio that selects the same hosts. A listener may have no derived one. */
+static const struct object *selecting_gateway(const struct object_meta *m, struct arena *a)
+{
+    struct label *labels = ARENA_ARRAY(a, 2, struct label);
+    struct gateway *spec = ARENA_NEW(a, struct gateway);
+    struct object *o = ARENA_NEW(a, struct object);
+
+    labels[0] = (struct label){STR(GWAPI_GATEWAY_LABEL), m->name};
+    labels[1] = (struct label){STR(GATEWAY_SCOPE_ANNOTATION), STR(GATEWAY_SCOPE_NAMESPACE)};
+    spec->selector = (struct labels){&labels[0], 1};
+    o->meta = (struct object_meta){.kind = kind_get(KIND_GATEWAY),
+                                   .ns = m->ns,
+                                   .name = m->name,
+                                   .annotations = {&labels[1], 1}};
+    o->spec = spec;
+    return o;
+}
+
+/* A Gateway is programmed if at least one listener is. */
 static void add_gateway(const struct reporting *r, struct node *to)
 {
     const struct object_meta *m = &r->source->object->meta;
     const struct gwapi_gateway *g = r->source->object->spec;
+    struct listening_port port = {.gateway = selecting_gateway(m, r->a),
+                                  .bind = g->addresses_count > 0 ? g->addresses[0].value : STR_NONE,
+                                  .revision = m->revision};
     struct node *conditions = derived_list(r->a, to, "conditions");
     struct node *addresses = derived_list(r->a, to, "addresses");
     struct node *listeners = derived_list(r->a, to, "listeners");
     struct flaw programmed = {0};
     struct str *found;
-    size_t count = r->facts->addresses(r->facts->arg, m->ns, m->name, r->a, &found);
+    size_t count = r->facts->addresses(r->facts->arg, port.gateway, &found);
 
     for (size_t i = 0; i < g->listeners_count; i++) {
-        const struct flaw flaw = add_listener(r, i, derived_map(r->a, listeners, NULL));
+        const struct flaw flaw = add_listener(r, i, port, derived_map(r->a, listeners, NULL));
 
         if (i == 0 || !flaw.reason)
             programmed = flaw;
     }
-    if (count > 0 && g->addresses_count > 0 && g->addresses[0].value.n > 0) {
-        found = &g->addresses[0].value;
-        count = 1;
+    if (count == 0)
+        programmed = incomplete("AddressNotAssigned", STR("no connected host serves this Gateway"));
+    if (count > 0 && port.bind.n > 0) {
+        found = &port.bind;
+        count = !programmed.reason;
     }
     for (size_t i = 0; i < count; i++) {
         derived_text(r->a, derived_map(r->a, addresses, NULL), "type", STR("IPAddress"));
         derived_text(r->a, addresses->last, "value", found[i]);
     }
-    if (count == 0)
-        programmed = (struct flaw){"AddressNotAssigned", STR("no host serves this Gateway")};
     add_condition(r, conditions, "Accepted", (struct flaw){0});
     add_condition(r, conditions, "Programmed", programmed);
 }
 
 /* ---- routes ---- */
+
+static struct flaw service_flaw(const struct reporting *r, struct str host, uint32_t port)
+{
+    const struct str ns = r->source->object->meta.ns;
+
+    if (r->facts->has_service(r->facts->arg, host, ns, port))
+        return (struct flaw){0};
+    if (!r->facts->has_service(r->facts->arg, host, ns, 0))
+        return incomplete("BackendNotFound",
+                          arena_printf(r->a, "no service is known as %.*s", STR_ARG(host)));
+    return (struct flaw){"BackendNotFound",
+                         arena_printf(r->a, "%.*s has no port %u", STR_ARG(host), port),
+                         DERIVE_FAILING};
+}
 
 static struct flaw parent_flaw(const struct reporting *r, const struct gwapi_parent *p)
 {
@@ -132,19 +252,22 @@ static struct flaw parent_flaw(const struct reporting *r, const struct gwapi_par
         [PARENT_ACCEPTED] = NULL,
     };
     const struct object *route = r->source->object;
-    enum parent_verdict v = verdict_of_parent(r->d, route, p);
+    const enum parent_verdict v = verdict_of_parent(r->d, route, p);
 
     if (r->source->problem.n)
-        return (struct flaw){"UnsupportedValue", r->source->problem};
-    if (r->source->is_left_out)
-        return (struct flaw){"UnsupportedValue", STR(LEFT_OUT_REASON)};
+        return incomplete("UnsupportedValue", r->source->problem);
+    if (r->source->is_left_out) /* weft status has a problem of its own for these */
+        return (struct flaw){.reason = "UnsupportedValue", .message = STR(LEFT_OUT_REASON)};
     if (r->source->full_host.n)
-        return (struct flaw){"UnsupportedValue", STR("the rules of its host would be too large")};
-    if (gwapi_parent_is_service(p) &&
-        !r->facts->has_service(r->facts->arg, verdict_parent_host(r->d, route, p, r->a),
-                               route->meta.ns))
-        v = PARENT_NO_GATEWAY;
-    return (struct flaw){reasons[v], verdict_text(v, route, p, r->a)};
+        return incomplete("UnsupportedValue", STR("the rules of its host would be too large"));
+    if (gwapi_parent_is_service(p)) {
+        const struct flaw flaw =
+            service_flaw(r, verdict_parent_host(r->d, route, p, r->a), p->port);
+
+        if (flaw.reason)
+            return incomplete("NoMatchingParent", flaw.message);
+    }
+    return incomplete(reasons[v], verdict_text(v, route, p, r->a));
 }
 
 struct resolving {
@@ -163,15 +286,15 @@ static void resolve_backend(void *arg, const struct gwapi_backend *b)
     if (x->first.reason)
         return;
     if (!x->in_mesh && !verdict_permits(r->d, route, b))
-        x->first = (struct flaw){
-            "RefNotPermitted", arena_printf(r->a, "no ReferenceGrant permits %.*s", STR_ARG(host))};
-    else if (!r->facts->has_service(r->facts->arg, host, route->meta.ns))
-        x->first = (struct flaw){"BackendNotFound",
-                                 arena_printf(r->a, "no service is known as %.*s", STR_ARG(host))};
+        x->first = incomplete("RefNotPermitted",
+                              arena_printf(r->a, "no ReferenceGrant permits %.*s", STR_ARG(host)));
+    else
+        x->first = service_flaw(r, host, b->port);
 }
 
 static void add_parent(const struct reporting *r, const struct gwapi_parent *p, struct node *to)
 {
+    const struct flaw accepted = parent_flaw(r, p);
     struct resolving x = {.r = r, .in_mesh = gwapi_parent_is_service(p)};
     struct node *ref = derived_map(r->a, to, "parentRef"), *conditions;
 
@@ -186,15 +309,19 @@ static void add_parent(const struct reporting *r, const struct gwapi_parent *p, 
         derived_number(r->a, ref, "port", p->port);
     derived_text(r->a, to, "controllerName", STR(CONTROLLER_NAME));
     verdict_each_backend(r->source->object, resolve_backend, &x);
+    if (accepted.reason) /* then no request fails for a backend */
+        x.first.grade = DERIVE_INCOMPLETE;
     conditions = derived_list(r->a, to, "conditions");
-    add_condition(r, conditions, "Accepted", parent_flaw(r, p));
+    add_condition(r, conditions, "Accepted", accepted);
     add_condition(r, conditions, "ResolvedRefs", x.first);
 }
 
-struct node *derive_status(const struct derivation *d, const struct object_meta *m,
-                           const struct derive_facts *facts, struct arena *a)
+static struct node *report(const struct derivation *d, const struct object_meta *m,
+                           const struct derive_facts *facts, struct arena *a,
+                           struct derive_fault *worst)
 {
-    const struct reporting r = {d, derivation_source(d, m->kind->id, m->ns, m->name), facts, a};
+    const struct reporting r = {d, derivation_source(d, m->kind->id, m->ns, m->name), facts, a,
+                                worst};
     const struct gwapi_route *route;
     struct node *status, *parents;
 
@@ -210,4 +337,19 @@ struct node *derive_status(const struct derivation *d, const struct object_meta 
     for (size_t i = 0; i < route->parents_count; i++)
         add_parent(&r, &route->parents[i], derived_map(a, parents, NULL));
     return status;
+}
+
+struct node *derive_status(const struct derivation *d, const struct object_meta *m,
+                           const struct derive_facts *facts, struct arena *a)
+{
+    return report(d, m, facts, a, &(struct derive_fault){0});
+}
+
+struct derive_fault derive_status_fault(const struct derivation *d, const struct object_meta *m,
+                                        const struct derive_facts *facts, struct arena *a)
+{
+    struct derive_fault worst = {0};
+
+    (void)report(d, m, facts, a, &worst);
+    return worst;
 }

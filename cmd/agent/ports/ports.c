@@ -125,6 +125,7 @@ void ports_problems(const struct ports *p, struct problems *out)
 
 void ports_write_taken(const struct ports *p, struct json_writer *w)
 {
+    char at[ADDR_TEXT_MAX];
     size_t count = 0;
 
     if (list_is_empty(&p->all))
@@ -135,6 +136,8 @@ void ports_write_taken(const struct ports *p, struct json_writer *w)
 
         json_object(w, NULL);
         json_uint(w, "port", x->at.port);
+        if (!addr_is_any(&x->at))
+            json_cstr(w, "address", addr_format_ip(&x->at, at));
         json_cstr(w, "problem", x->why);
         json_end(w);
     }

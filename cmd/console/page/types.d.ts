@@ -103,7 +103,7 @@ interface Status {
 }
 interface Server { id: string; name: string; version?: string; advertise: string; writer?: boolean; self?: boolean; state: string; sessions?: number; detail?: string }
 interface Site {
-  site: string; namespace: string; name: string; hosts: string[]; destination?: string; restrictions: string[]; gateways: { host: string }[];
+  site: string; namespace: string; name: string; hosts: string[]; destination?: string; restrictions: string[]; gateways: { host: string; problem?: string }[];
   gaps?: string[]; problem?: string;
   bypass?: { host: string; port: number; service: string; namespace: string };
   certificate: { state: string; notAfter?: string; lacks?: string[]; acme?: boolean; ordering?: boolean; problem?: string; nextOrder?: string };

@@ -28,6 +28,8 @@ extern const char *const api_revisions_query[], *const api_revision_query[];
 /* api_model.c */
 void api_get(struct api_call *c);
 void api_list(struct api_call *c);
+/* May the response of one of these two have the status of a Gateway of the Gateway API? */
+bool api_shows_gateways(const struct api_call *c);
 extern const char *const api_list_query[];
 
 /* api_analysis.c */

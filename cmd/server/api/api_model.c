@@ -4,10 +4,13 @@
 #include "cmd/server/api/call/api_page.h"
 #include "cmd/server/api/call/api_select.h"
 #include "cmd/server/api/dispatch/api_slices.h"
-#include "cmd/server/api/document_status.h"
+#include "cmd/server/api/dispatch/peer_query.h"
+#include "cmd/server/api/problems/document_status.h"
 #include "cmd/server/auth/read_access.h"
+#include "cmd/server/publish/publish.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
+#include "mesh/derive/verdicts.h"
 #include "mesh/base/text.h"
 #include "mesh/format/diff.h"
 #include "mesh/format/json.h"
@@ -106,6 +109,17 @@ void api_write_diff(struct api_call *c, struct str before, struct str after)
     arena_done(&a);
 }
 
+bool api_shows_gateways(const struct api_call *c)
+{
+    const struct str name = c->params[c->param_count > 1];
+    const struct kind *k = kind_find_any(name);
+
+    if (k)
+        return k->id == KIND_KUBERNETES_GATEWAY;
+    return str_eq_nocase(name, STR("all")) &&
+           derivation_source_at(publish_derivation(c->server->publish), 0);
+}
+
 /* Its messages quote the document, which the editors of other namespaces may not read. */
 static void add_status(struct api_call *c, struct arena *a, struct str kind, struct node *root)
 {
@@ -113,7 +127,7 @@ static void add_status(struct api_call *c, struct arena *a, struct str kind, str
                                   .ns = node_text(root, "metadata.namespace"),
                                   .name = node_text(root, "metadata.name")};
     struct node *status = m.kind && namespace_list_allows(c->caller.namespaces, m.ns)
-                              ? document_status(c->server, &m, a)
+                              ? document_status(c->api, peer_query_hosts(c->peer_query), &m, a)
                               : NULL;
 
     if (status)

@@ -411,8 +411,10 @@ Host:
   refusedServices?:
     - namespace name detail: string
   problems? problemCodes? notes? noteCodes?: string[]
+  absentBinds?: string. The addresses, with spaces, at which its gateways listen and that it lacks.
   takenPorts?:
     - port: integer
+      address?: string. Only this one was to be opened.
       problem: string
   drains?: Drain[]
 
@@ -626,6 +628,7 @@ Bypass:
 
 GatewayInstance:
   namespace name host address: string
+  problem?: string. Why it does not serve the site.
   labels?: string{}
 
 SiteCertificate:

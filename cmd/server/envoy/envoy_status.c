@@ -29,14 +29,20 @@ static struct str bind_failure(struct str line)
     return str_find(line, STR("cannot bind '"), &at) ? str_sub(line, at, line.n) : STR_NONE;
 }
 
-uint16_t envoy_taken_port(struct str rejection)
+/* The port is 0 if the rejection has another reason. */
+static struct addr taken_address(struct str rejection)
 {
     struct str rest = bind_failure(rejection), text;
     struct addr at;
 
     if (!str_cut(&rest, '\'', &text) || !str_cut(&rest, '\'', &text) || !addr_parse(text, &at))
-        return 0;
-    return at.port;
+        return (struct addr){0};
+    return at;
+}
+
+uint16_t envoy_taken_port(struct str rejection)
+{
+    return taken_address(rejection).port;
 }
 
 /* Only if they are all that it refuses: the other listeners then have the change. */
@@ -54,10 +60,15 @@ static void write_taken_ports(const struct envoy *e, const struct xds_state *ans
         return;
     json_array(w, "takenPorts");
     for (struct str rest = lines, line; str_next(&rest, '\n', &line);) {
+        const struct addr at = taken_address(line);
+        char text[ADDR_TEXT_MAX];
+
         if (line.n == 0)
             continue;
         json_object(w, NULL);
-        json_uint(w, "port", envoy_taken_port(line));
+        json_uint(w, "port", at.port);
+        if (!addr_is_any(&at))
+            json_cstr(w, "address", addr_format_ip(&at, text));
         json_strf(w, "problem", "Envoy %.*s", STR_ARG(bind_failure(line)));
         json_end(w);
     }

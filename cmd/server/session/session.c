@@ -91,6 +91,7 @@ static void reaped(struct reap *r)
     mem_free(x->note_codes);
     mem_free(x->drains);
     mem_free(x->taken_ports);
+    mem_free(x->absent_binds);
     mem_free(x->open_backends);
     mem_free(x->closed_backends);
     mem_free(x->capture);

@@ -214,6 +214,7 @@ static char *encode_taken_ports(const struct node *list)
     buf_init(&text, PROBLEMS_BYTES_MAX);
     json_array(&w, NULL);
     for (const struct node *n = list->first; n; n = n->next) {
+        struct addr at;
         char *problem;
 
         if (!str_uint(node_text(n, "port"), 1, UINT16_MAX, &port))
@@ -221,6 +222,8 @@ static char *encode_taken_ports(const struct node *list)
         problem = session_clean_text(node_text(n, "problem"));
         json_object(&w, NULL);
         json_uint(&w, "port", port);
+        if (addr_parse_ip(node_text(n, "address"), &at))
+            json_str(&w, "address", node_text(n, "address"));
         json_cstr(&w, "problem", problem);
         json_end(&w);
         mem_free(problem);
@@ -245,6 +248,8 @@ static void handle_problems(struct session *x, const struct node *msg)
     x->problem_codes = join_lines(node_get(msg, STR("problemCodes")));
     x->notes = join_lines(node_get(msg, STR("notes")));
     x->note_codes = join_lines(node_get(msg, STR("noteCodes")));
+    mem_free(x->absent_binds);
+    x->absent_binds = session_clean_text(node_text(msg, "absentBinds"));
     mem_free(x->open_backends);
     mem_free(x->closed_backends);
     x->open_backends = str_dup(str_sub(node_text(msg, "openBackends"), 0, LIMIT_OBJECT_BYTES));

@@ -111,6 +111,7 @@ void session_json(const struct session *x, struct json_writer *w)
     json_flag(w, "unsaved", x->is_unsaved);
     if (x->taken_ports)
         json_raw(w, "takenPorts", str_from(x->taken_ports));
+    json_str_if(w, "absentBinds", str_from(x->absent_binds));
     if (x->drains)
         json_raw(w, "drains", str_from(x->drains));
     if (x->capture && x->certificates_end) {

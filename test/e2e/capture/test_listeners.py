@@ -134,7 +134,8 @@ def test_a_port_that_is_taken_leaves_one_listener_out(m):
     wait_until("the server's status tells it", lambda: f"caller: {holder}" in m.control.weft("status").stdout)
     assert m.control.weft("status").returncode == 1
     hosts = json.loads(m.control.weft("status", "-o", "json").stdout)["hosts"]
-    assert [h["takenPorts"] for h in hosts if "takenPorts" in h] == [[{"port": 9086, "problem": holder}]]
+    taken = {"port": 9086, "address": "127.0.0.1", "problem": holder}
+    assert [h["takenPorts"] for h in hosts if "takenPorts" in h] == [[taken]]
     c.apps["blocker"].stop()
     m.wait_service(c, "http://127.0.0.1:9086/")
     assert c.status()["blocked"] == [] and "127.0.0.1:9086 is not blocked any more" in c.agent.text()

@@ -1,6 +1,7 @@
 """Documents of the Kubernetes Gateway API in a server: what is served, what is shown, and what a team may do."""
 
 import json
+import re
 
 import pytest
 from conftest import APP
@@ -8,6 +9,7 @@ from fixtures.gateway_routes import GROUP, document, gateway, listener, route, r
 from mesh import PYTHON, Mesh, wait_until
 from sites import self_signed
 
+INVALID = 4
 CONFLICT = 5
 DENIED = 6
 SHARED = "infra/shared"
@@ -160,6 +162,65 @@ def test_the_status_follows_the_mesh(m):
         "lost": "BackendNotFound",
         "site": "Accepted",
     }
+
+
+def shown(m, name):
+    """The name of the certificate that a client gets for this server name, or nothing."""
+    done = m.control.curl("-kv", "--resolve", f"{name}:443:{m['edge'].ip4}", f"https://{name}/")
+    return "".join(re.findall(r"subject: CN ?= ?(\S+)", done.stderr))
+
+
+def credential(m, ns, name, host):
+    self_signed(m.control, name, host)
+    weft(m, "credential", "create", name, "-n", ns, "--cert", f"{name}.pem", "--key", f"{name}.key")
+
+
+@pytest.mark.with_envoy
+def test_a_listener_chooses_among_its_own_and_lent_certificates(m):
+    for name, host in {"first": "first.test", "wild": "*.sub.test", "exact": "a.sub.test"}.items():
+        credential(m, "infra", name, host)
+    credential(m, "bank", "lent", "bank.test")
+    refs = [*({"name": name} for name in ("absent", "first", "wild", "exact")), {"name": "lent", "namespace": "bank"}]
+    assert "RefNotPermitted" in apply(m, gateway(SHARED, listener(443, "HTTPS", tls={"certificateRefs": refs})))
+    wanted = {"first.test": "first.test", "b.sub.test": "*.sub.test", "a.sub.test": "a.sub.test"}
+    wait_until("each name has its certificate", lambda: {name: shown(m, name) for name in wanted} == wanted)
+    assert shown(m, "bank.test") == "first.test"
+    assert conditions(status(m, "gtw", SHARED))["Programmed"] == "Programmed"
+    spec = {
+        "from": [{"group": GROUP, "kind": "Gateway", "namespace": "infra"}],
+        "to": [{"group": "", "kind": "Secret"}],
+    }
+    apply(m, document("ReferenceGrant", "bank/lends", spec), team="bank")
+    wait_until("the certificate is lent", lambda: shown(m, "bank.test") == "bank.test")
+    tls = {"mode": "SIMPLE", "credentialName": "kubernetes-gateway://bank/lent"}
+    server = {"port": {"number": 444, "name": "s", "protocol": "HTTPS"}, "hosts": ["bank.test"], "tls": tls}
+    thief = {**document("Gateway", "shop/thief", {"servers": [server]}), "apiVersion": "networking.istio.io/v1"}
+    assert "Credential of another namespace" in apply(m, thief, code=INVALID)
+    assert "RefNotPermitted" in weft(m, "delete", "referencegrant", "lends", "-n", "bank")
+    wait_until("the certificate is taken back", lambda: shown(m, "bank.test") == "first.test")
+
+
+@pytest.mark.with_envoy
+def test_the_conditions_and_weft_status_say_what_fails(m):
+    def listeners():
+        return [conditions(x)["Accepted"] for x in status(m, "gtw", SHARED)["listeners"]]
+
+    def problems():
+        found = m.api("GET", "/v1/status")[1]
+        return [text for text, code in zip(found["problems"], found["problemCodes"]) if code == "gateway-down"]
+
+    apply(m, OPEN, SHOP)
+    assert problems() == []
+    apply(m, route("shop/site", SHARED, "shop.test", rule(port=81)))
+    assert conditions(status(m, "httproute", "shop/site")["parents"][0])["ResolvedRefs"] == "BackendNotFound"
+    assert "has no port 81" in problems()[0]
+    server = {"port": {"number": 8443, "name": "tcp", "protocol": "TCP"}, "hosts": ["*"]}
+    older = document("Gateway", "infra/ancient", {"selector": {"app": "shared"}, "servers": [server]})
+    apply(m, {**older, "apiVersion": "networking.istio.io/v1"}, SHOP)
+    weft(m, "delete", "gtw", "shared", "-n", "infra")
+    apply(m, gateway(SHARED, listener(allowedRoutes=FOR_ALL), listener(8443)))
+    wait_until("the second listener is left out", lambda: listeners() == ["Accepted", "UnsupportedValue"])
+    assert "another protocol" in problems()[0]
 
 
 def test_explain_and_dry_runs_name_the_route_and_its_line(m):

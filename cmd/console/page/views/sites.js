@@ -24,7 +24,7 @@ function certificateState({ certificate: c }) {
 const COLUMNS = [
   { title: "Hosts", class: "wraps", cell: (s) => link(to.document({ kind: "Gateway", namespace: s.namespace, name: s.name }), s.hosts.join(", ")) },
   { title: "Destination", cell: (s) => h("code", {}, s.destination ?? "–") },
-  { title: "Served by", class: "wraps", cell: (s) => (s.gateways.length ? s.gateways.map((g, i) => [i > 0 && ", ", link(to.host(g.host), g.host)]) : badge("bad", "no gateway")) },
+  { title: "Served by", class: "wraps", cell: (s) => (s.gateways.length ? s.gateways.map((g, i) => [i > 0 && ", ", link(to.host(g.host), g.host), g.problem ? [" ", badge("bad", "down")] : null]) : badge("bad", "no gateway")) },
   { title: "Access", cell: (s) => s.restrictions.map((name) => RESTRICTIONS[name] ?? name).join(", ") || "public" },
   { title: "Certificate", cell: certificateState },
   { title: "Ends", cell: (s) => time(s.certificate.notAfter) },

@@ -67,7 +67,8 @@ struct api_route {
     int (*check_first)(struct api_call *c, struct err *err);
     bool defers;         /* it shares its commits with others, as by api_defer */
     unsigned peer_query; /* the topics on which the other servers are asked first (peer_query.h) */
-    bool filters;        /* it leaves out other namespaces for a caller who reads only its own */
+    bool (*needs_peers)(const struct api_call *c); /* for this call; NULL: always */
+    bool filters; /* it leaves out other namespaces for a caller who reads only its own */
 };
 
 struct api_call {

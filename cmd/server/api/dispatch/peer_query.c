@@ -93,7 +93,7 @@ static void write_problems(const struct api *api, struct json_writer *w)
 {
     struct problems p = {0};
 
-    server_problems(api, &p);
+    server_problems(api, NULL, &p);
     json_strs(w, "problems", p.problems.items, p.problems.count);
     json_strs(w, "problemCodes", p.problems.codes, p.problems.count);
     json_strs(w, "notes", p.notes.items, p.notes.count);
@@ -326,7 +326,8 @@ void peer_query_run(struct api_call *c)
     const struct api_route *route = c->route;
     struct api_call *later;
 
-    if (route->peer_query == 0 || peers_count(c->server->peers) == 1) {
+    if (route->peer_query == 0 || peers_count(c->server->peers) == 1 ||
+        (route->needs_peers && !route->needs_peers(c))) {
         route->run(c);
         return;
     }
@@ -345,6 +346,11 @@ void peer_query_run(struct api_call *c)
 const struct peer_query_host *peer_query_host(const struct peer_query *c, struct str host_id)
 {
     return c ? map_get(&c->hosts, host_id) : NULL;
+}
+
+const struct map *peer_query_hosts(const struct peer_query *c)
+{
+    return c ? &c->hosts : NULL;
 }
 
 size_t peer_query_host_count(const struct peer_query *c)

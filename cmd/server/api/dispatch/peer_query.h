@@ -15,6 +15,7 @@
 
 struct api;
 struct api_call;
+struct map;
 struct peer_query;
 struct problems;
 
@@ -43,7 +44,8 @@ void peer_query_run(struct api_call *c);
 
 /* NULL unless the host is connected elsewhere, and more recently than here. */
 const struct peer_query_host *peer_query_host(const struct peer_query *c, struct str host_id);
-size_t peer_query_host_count(const struct peer_query *c); /* of those */
+const struct map *peer_query_hosts(const struct peer_query *c); /* those, by id; or NULL */
+size_t peer_query_host_count(const struct peer_query *c);       /* of those */
 bool peer_query_is_partial(const struct peer_query *c);
 /* The rows of PEER_QUERY_CALLERS, PEER_QUERY_PLAINTEXT or PEER_QUERY_TARGETS. */
 struct elsewhere peer_query_rows(struct peer_query *c, enum peer_query_topic topic);

@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include "cmd/server/api/call/api_call.h"
+#include "cmd/server/api/problems/document_status.h"
 #include "cmd/server/api/problems/role_problems.h"
 #include "cmd/server/api/problems/route_problems.h"
 #include "cmd/server/api/problems/site_problems.h"
@@ -166,7 +167,7 @@ static void note_ambiguous_names(const struct server_state *s, struct problems *
     map_done(&first);
 }
 
-void server_problems(const struct api *api, struct problems *p)
+void server_problems(const struct api *api, const struct map *elsewhere, struct problems *p)
 {
     storage_problems(api->storage, p);
     peers_problems(api->server->peers, p);
@@ -180,7 +181,8 @@ void server_problems(const struct api *api, struct problems *p)
     route_problems_of_size(publish_derivation(api->server->publish), p);
     role_problems(publish_catalog(api->server->publish), p);
     unsafe_documents_problems(api->unsafe_documents, p);
-    site_problems(api, p);
+    site_problems(api, elsewhere, p);
+    document_status_problems(api, elsewhere, p);
     presence_add_notes(api->server->presences, p);
     removed_hosts_add_note(api->server, p);
     note_shared_account(api->server, p);

@@ -5,6 +5,8 @@
 #pragma once
 
 struct api;
+struct map;
 struct problems;
 
-void server_problems(const struct api *api, struct problems *p);
+/* `elsewhere` is from peer_query_hosts(), or NULL. */
+void server_problems(const struct api *api, const struct map *elsewhere, struct problems *p);

@@ -136,25 +136,50 @@ static struct str judge_routes(const struct server_state *s, const struct object
     return STR_NONE;
 }
 
-struct str site_failure(struct server_state *s, const struct object *gateway,
-                        const struct map *failed, struct arena *a)
+const struct gateway_server *site_main_server(const struct gateway *g)
 {
-    const struct validate_scope scope = registered_scope(s);
+    for (size_t i = 0; i < g->servers_count; i++) {
+        if (g->servers[i].tls && g->servers[i].tls->credential_name.n)
+            return &g->servers[i];
+    }
+    return &g->servers[0];
+}
+
+struct listening site_listening(struct listening_survey *hosts, const struct object *gateway,
+                                const struct registry_host *only)
+{
+    const struct gateway_server *server = site_main_server(gateway->spec);
+    const struct listening_port port = {.gateway = gateway,
+                                        .number = server->port.number,
+                                        .bind = server->bind,
+                                        .revision = gateway->meta.revision};
+    struct listening l = listening_judge(hosts, &port, only);
+
+    if (l.state == LISTENING_NO_HOST)
+        l.why = STR("no gateway serves it; publish it again with --gateway");
+    if (l.state == LISTENING_PENDING)
+        l.why = STR_NONE;
+    return l;
+}
+
+struct str site_failure(struct server_state *s, struct listening_survey *hosts,
+                        const struct object *gateway, const struct map *failed, struct arena *a)
+{
     const struct object *routes =
         find_document(s, KIND_VIRTUAL_SERVICE, gateway->meta.ns, gateway->meta.name);
-    struct str why = STR("its VirtualService is missing; repeat weft publish with --to"), ns;
-    bool has_gateway = false;
+    const struct listening l = site_listening(hosts, gateway, NULL);
+    /* A host that is cut off from the servers goes on with what it has. */
+    const bool is_unsure = l.state == LISTENING_AWAY || l.state == LISTENING_BEHIND;
+    struct str why = l.why;
 
-    for (size_t i = 0; !has_gateway && scope.gateway_ns(scope.arg, gateway, &i, &ns);)
-        has_gateway = gateway_reaches(gateway, ns);
-    if (!has_gateway)
-        why = STR("no gateway serves it; publish it again with --gateway");
-    else if (routes)
-        why = judge_routes(s, gateway, routes->spec, failed, a);
+    if (why.n == 0)
+        why = routes ? judge_routes(s, gateway, routes->spec, failed, a)
+                     : STR("its VirtualService is missing; repeat weft publish with --to");
     if (why.n == 0)
         return why;
-    return arena_printf(a, "the site %.*s does not answer: %.*s",
-                        STR_ARG(labels_get(&gateway->meta.labels, STR(SITE_LABEL))), STR_ARG(why));
+    return arena_printf(a, "the site %.*s %s not answer: %.*s",
+                        STR_ARG(labels_get(&gateway->meta.labels, STR(SITE_LABEL))),
+                        is_unsure ? "may" : "does", STR_ARG(why));
 }
 
 int64_t site_revision(const struct server_state *s, const struct object *gateway, struct arena *a)
@@ -188,24 +213,26 @@ static const char *name_way_back(const struct server_state *s, const struct obje
         .p;
 }
 
-void site_problems(const struct api *api, struct problems *p)
+void site_problems(const struct api *api, const struct map *elsewhere, struct problems *p)
 {
     const struct validate_scope scope = registered_scope(api->server);
     size_t count;
     struct object *const *all = publish_objects(api->server->publish, &count);
     struct world *survey = site_survey_new(publish_index(api->server->publish), &scope);
     struct revision_entry last = {0};
+    struct listening_survey *hosts;
     struct map failed = {0};
     struct arena a;
 
     arena_init(&a);
+    hosts = listening_survey_new(api, elsewhere, &a);
     traffic_list_unanswered(api->traffic, &failed);
     for (size_t i = 0; i < count; i++) {
         struct str failure;
 
         if (!site_is_gateway(all[i]))
             continue;
-        failure = site_failure(api->server, all[i], &failed, &a);
+        failure = site_failure(api->server, hosts, all[i], &failed, &a);
         if (failure.n)
             problems_add(p, PROBLEM_SITE_DOWN, "%.*s%s", STR_ARG(failure),
                          name_way_back(api->server, all[i], &last, &a));

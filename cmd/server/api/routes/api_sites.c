@@ -3,6 +3,7 @@
  * A site is a Gateway with SITE_LABEL, and the documents that are named after it. An operation
  * writes them (cmd/operation/site/plan.h); this file only reads them. */
 #include "cmd/server/api/call/api_select.h"
+#include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/problems/site_problems.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/auth/read_access.h"
@@ -164,6 +165,7 @@ struct gateway_instance {
 struct gateway_list {
     struct gateway_instance *items;
     size_t count;
+    struct listening_survey *hosts;
 };
 
 /* A program that only makes calls is registered like a gateway, and is left out. */
@@ -171,7 +173,8 @@ static struct gateway_list list_gateways(struct api_call *c)
 {
     const struct registry *r = c->server->registry;
     const struct registry_workload *w;
-    struct gateway_list list = {0};
+    struct gateway_list list = {
+        .hosts = listening_survey_new(c->api, peer_query_hosts(c->peer_query), &c->arena)};
     size_t room = 1;
 
     for (size_t i = 0; (w = registry_workload_each(r, &i));)
@@ -217,7 +220,9 @@ static void write_gateways(struct json_writer *w, const struct gateway_list *lis
         json_str(w, "name", g->name);
         json_str(w, "host", g->host->name);
         json_str(w, "address", g->host->address);
-        if (!selecting)
+        if (selecting)
+            json_str_if(w, "problem", site_listening(list->hosts, selecting, g->host).why);
+        else
             write_labels(w, "labels", &g->labels);
         json_end(w);
     }
@@ -360,20 +365,10 @@ static void write_backend(struct json_writer *w, struct world *survey, struct st
     json_end(w);
 }
 
-/* Return the first server that has a Credential, or else the first. */
-static const struct gateway_server *main_server(const struct gateway *g)
-{
-    for (size_t i = 0; i < g->servers_count; i++) {
-        if (g->servers[i].tls && g->servers[i].tls->credential_name.n)
-            return &g->servers[i];
-    }
-    return &g->servers[0];
-}
-
 static void write_site(struct api_call *c, const struct object *o, const struct gateway_list *list,
                        const struct map *failed, struct world *survey)
 {
-    const struct gateway_server *server = main_server(o->spec);
+    const struct gateway_server *server = site_main_server(o->spec);
     const struct str credential = server->tls ? server->tls->credential_name : STR_NONE;
     struct json_writer *w = &c->writer;
 
@@ -386,8 +381,9 @@ static void write_site(struct api_call *c, const struct object *o, const struct 
     write_restrictions(c, o);
     write_routes(c, o);
     write_gaps(w, site_gaps(survey, o));
-    json_flag(w, "down", site_failure(c->server, o, &(struct map){0}, &c->arena).n > 0);
-    json_str_if(w, "problem", site_failure(c->server, o, failed, &c->arena));
+    json_flag(w, "down",
+              site_failure(c->server, list->hosts, o, &(struct map){0}, &c->arena).n > 0);
+    json_str_if(w, "problem", site_failure(c->server, list->hosts, o, failed, &c->arena));
     write_gateways(w, list, o);
     json_str(w, "credential", credential);
     write_certificate(c, find_document(c, KIND_CREDENTIAL, o->meta.ns, credential), server->hosts,
@@ -435,7 +431,8 @@ static void add_overlapping(struct api_call *c, struct related *r, struct str ho
         related_add(r, publish_index(c->server->publish), RELATED_SITE,
                     arena_printf(&c->arena, "*.%.*s", STR_ARG(rest)));
     for (size_t i = 0; i < count; i++) {
-        const struct gateway_server *s = site_is_gateway(all[i]) ? main_server(all[i]->spec) : NULL;
+        const struct gateway_server *s =
+            site_is_gateway(all[i]) ? site_main_server(all[i]->spec) : NULL;
 
         for (size_t k = 0; s && k < s->hosts_count; k++) {
             if (match_host_covers(host, s->hosts[k]))
@@ -460,7 +457,7 @@ static struct object_list select_sites(struct api_call *c)
     while (str_next(&names, ',', &name))
         add_overlapping(c, &r, name);
     for (size_t i = 0; i < named.count; i++) {
-        const struct gateway_server *s = main_server(named.items[i]->spec);
+        const struct gateway_server *s = site_main_server(named.items[i]->spec);
 
         for (size_t k = 0; k < s->hosts_count; k++)
             add_overlapping(c, &r, s->hosts[k]);

@@ -25,7 +25,7 @@ static void write_problems(const struct api_call *c, struct json_writer *w)
 {
     struct problems p = {0};
 
-    server_problems(c->api, &p);
+    server_problems(c->api, peer_query_hosts(c->peer_query), &p);
     api_note_open_services(c->server, &p);
     api_servers_problems(c->api, c->peer_query, &p);
     peer_query_add_problems(c->peer_query, &p);

@@ -113,7 +113,7 @@ static void print_problems(const struct api *api, struct buf *out)
 {
     struct problems p = {0};
 
-    server_problems(api, &p);
+    server_problems(api, NULL, &p);
     api_servers_problems(api, NULL, &p);
     problems_metric(&p, out);
     problems_done(&p);

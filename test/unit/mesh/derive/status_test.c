@@ -1,25 +1,47 @@
 #include "mesh/derive/status.h"
 
+#include "mesh/kinds/credential.h"
 #include "test/unit/fixtures/derive_world.h"
 
-static bool has_service(void *arg, struct str fqdn, struct str ns)
+#define SECURE_WITH(refs) LISTENER("s", "443", "HTTPS", "tls: {certificateRefs: [" refs "]}")
+#define BORROWER          EDGE(SECURE_WITH("{name: cert, namespace: bank}"))
+#define LENDS(from, to)                                                                            \
+    API("ReferenceGrant", "bank", "g",                                                             \
+        "from: [{group: gateway.networking.k8s.io, " from "}], to: [{group: '', " to "}]")
+#define TO_EDGE "kind: Gateway, namespace: infra"
+
+static bool has_service(void *arg, struct str fqdn, struct str ns, uint32_t port)
 {
     (void)arg, (void)ns;
-    return str_eq(fqdn, STR("web.shop.svc.cluster.local"));
+    return str_eq(fqdn, STR("web.shop.svc.cluster.local")) && (port == 0 || port == 80);
 }
 
-static bool has_credential(void *arg, struct str ns, struct str name)
+static const struct credential *credential(void *arg, struct str ns, struct str name)
+{
+    static const struct credential shown = {.certificate = STR_INIT("text")}, empty = {0};
+
+    (void)arg, (void)ns;
+    if (str_eq(name, STR("ordered")))
+        return &empty;
+    return str_eq(name, STR("cert")) ? &shown : NULL;
+}
+
+static size_t addresses(void *arg, const struct object *gateway, struct str **out)
+{
+    static struct str address = STR_INIT("10.0.0.9");
+
+    (void)arg;
+    *out = &address;
+    return str_eq(gateway->meta.name, STR("edge"));
+}
+
+/* The port 1000 + N has the state N. */
+static struct listening listening(void *arg, const struct listening_port *port)
 {
     (void)arg;
-    return str_eq(ns, STR("infra")) && str_eq(name, STR("cert"));
-}
-
-static size_t addresses(void *arg, struct str ns, struct str name, struct arena *a,
-                        struct str **out)
-{
-    (void)arg, (void)ns;
-    *out = arena_copy(a, &STR("10.0.0.9"), sizeof(**out));
-    return str_eq(name, STR("edge"));
+    if (port->number >= 1000 && port->number < 1000 + LISTENING_OPEN)
+        return (struct listening){(enum listening_state)(port->number - 1000), STR("why")};
+    return (struct listening){.state = LISTENING_OPEN};
 }
 
 TEST(the_status_has_the_standard_reasons)
@@ -54,8 +76,32 @@ TEST(the_status_has_the_standard_reasons)
          "Accepted,status:True|reason:RefNotPermitted"},
         {ROUTE("shop", "r", AT_WEB("")), "kind:Service|!False"},
         {ROUTE("blog", "r", AT_WEB("")), "reason:NoMatchingParent"},
+        {ROUTE("shop", "r", AT_WEB("port: 81")), "reason:NoMatchingParent"},
+        {ROUTE_OF("HTTPRoute", "shop", "r", AT_EDGE, "{backendRefs: [{name: web, port: 81}]}")
+             EDGE(OPEN_HTTP),
+         "Accepted,status:True|ResolvedRefs,status:False,reason:BackendNotFound"},
+        {EDGE(SECURE_WITH("{name: lost}, {name: cert}")),
+         "reason:InvalidCertificateRef|!Programmed,status:False"},
+        {EDGE(SECURE_WITH("{name: ordered}")),
+         "reason:InvalidCertificateRef|!Programmed,status:True"},
+        {BORROWER, "reason:RefNotPermitted|!Programmed,status:True"},
+        {BORROWER LENDS(TO_EDGE, "kind: Secret"), "!False"},
+        {BORROWER LENDS(TO_EDGE, "kind: Secret, name: cert"), "!False"},
+        {BORROWER LENDS(TO_EDGE, "kind: Secret, name: other"), "reason:RefNotPermitted"},
+        {BORROWER LENDS(TO_EDGE, "kind: Service"), "reason:RefNotPermitted"},
+        {BORROWER LENDS("kind: Gateway, namespace: shop", "kind: Secret"),
+         "reason:RefNotPermitted"},
+        {BORROWER LENDS("kind: HTTPRoute, namespace: infra", "kind: Secret"),
+         "reason:RefNotPermitted"},
+        {EDGE(LISTENER("h", "1001", "HTTP", "")), "reason:Pending|!Programmed,status:True"},
+        {EDGE(LISTENER("h", "1003", "HTTP", "")), "Accepted,status:False|!Programmed,status:True"},
+        {EDGE(LISTENER("h", "1004", "HTTP", "")), "reason:PortUnavailable|!Programmed,status:True"},
+        {EDGE(LISTENER("h", "1004", "HTTP", "") OPEN_HTTP),
+         "Programmed,status:True|reason:PortUnavailable"},
+        {EDGE_WITH("addresses: [{value: 10.0.0.1}], ", LISTENER("h", "1004", "HTTP", "")),
+         "reason:AddressNotUsable|!10.0.0.1"},
     };
-    const struct derive_facts facts = {NULL, has_service, has_credential, addresses};
+    const struct derive_facts facts = {NULL, has_service, credential, addresses, listening};
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct derived x;
@@ -66,4 +112,19 @@ TEST(the_status_has_the_standard_reasons)
         check_pieces(i, derived_brief(status, &x.docs.arena), rows[i].pieces);
         derived_done(&x);
     }
+}
+
+TEST(a_stored_gateway_of_istio_cannot_name_the_credential_of_another_namespace)
+{
+    struct derived x;
+    struct object_list rules;
+
+    derived_init(&x,
+                 ONE("networking.istio.io/v1", "Gateway", "shop", "thief",
+                     "servers: [{port: {number: 443, name: s, protocol: HTTPS}, hosts: [a.test], "
+                     "tls: {mode: SIMPLE, credentialName: 'kubernetes-gateway://bank/cert'}}]"));
+    rules = derivation_rules(x.d, x.docs.objects.items, x.docs.objects.count, &x.docs.arena);
+    CHECK_INT(x.docs.objects.count, 1);
+    CHECK_INT(rules.count, 0);
+    derived_done(&x);
 }
