@@ -155,7 +155,7 @@ static const struct kind kinds[KIND_COUNT] = {
         "Sends the connections of a port to backends."},
     [KIND_REFERENCE_GRANT] = {KIND_REFERENCE_GRANT, "ReferenceGrant", "referencegrant", "referencegrants", {"refgrant"}, GATEWAY_API, true, &gwapi_grant_schema, FIELD_BUILT,
         gwapi_grant_validate,
-        "Permits routes of other namespaces to use services of this one as backends."},
+        "Lends services of this namespace to the routes of others, and certificates to their Gateways."},
 };
 
 /* clang-format on */

@@ -102,6 +102,8 @@ struct tls_text {
 struct tls_material {
     struct str creds; /* key of proxy_set_creds: it tells materials apart */
     struct tls_text texts[TLS_TEXTS];
+    struct tls_text *further; /* after the second certificate: each further one, followed by its key */
+    size_t further_count;     /* of texts; none is a file */
     bool system_authorities; /* trust those of the system */
 };
 

@@ -297,7 +297,8 @@ static enum conn_state start_tls(struct conn *c)
     struct worker_identity *id = worker_identity(c->client.worker, creds);
     struct tls_context *context =
         id ? worker_server_context(c->client.worker, id,
-                                   is_mesh_tls(c) ? NULL : c->client.info.listener)
+                                   is_mesh_tls(c) ? NULL : c->client.info.listener,
+                                   c->client.info.sni)
            : NULL;
     struct err err;
     struct tls *tls;

@@ -187,6 +187,7 @@ struct session {
     char *ns;               /* of callers that belong to no service */
     char *network;          /* of the host, or empty */
     char *taken_ports;      /* a JSON array; NULL if there are none */
+    char *absent_binds;     /* addresses of gateways that the host lacks, as words */
     char *drains;           /* a JSON array; NULL before the first report */
     char *problems, *notes; /* as the agent reports them, a line each; NULL if there are none */
     char *problem_codes;    /* a line for each problem */
