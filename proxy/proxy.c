@@ -15,6 +15,7 @@
 #include "pki/creds.h"
 #include "proxy/auth/tokens.h"
 #include "proxy/downstream/conn.h"
+#include "proxy/downstream/failed_dial.h"
 #include "proxy/downstream/guard_log.h"
 #include "proxy/downstream/listener.h"
 #include "proxy/downstream/pressure.h"
@@ -71,7 +72,7 @@ static const struct worker_module modules[] = {
       [WORKER_CREDS] = upstream_trim,    [WORKER_REVOKE] = upstream_revoke,
       [WORKER_SERVE] = upstream_serve,   [WORKER_REPORT] = upstream_report,
       [WORKER_DRAIN] = upstream_drain,   [WORKER_DONE] = upstream_done}},
-    {{[WORKER_INIT] = predial_init,      [WORKER_DRAIN] = predial_stop,
+    {{[WORKER_INIT] = failed_dial_init,  [WORKER_DRAIN] = predial_stop,
       [WORKER_CLOSE] = predial_stop,     [WORKER_DONE] = predial_done}},
     {{[WORKER_INIT] = guard_log_init,    [WORKER_DRAIN] = guard_log_stop,
       [WORKER_CLOSE] = guard_log_stop,   [WORKER_DONE] = guard_log_done}},

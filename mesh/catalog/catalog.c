@@ -5,6 +5,7 @@
 #include "mesh/catalog/gateway_identities.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/role_holder.h"
+#include "mesh/catalog/routed.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +13,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/document/decode.h"
+#include "mesh/schema/by_address.h"
 #include "mesh/schema/identity.h"
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/gateway.h"
@@ -409,6 +411,8 @@ static void service_ports(struct catalog_builder *b, const struct object *o)
     if (labels_get(&o->meta.annotations, STR(EXPORT_TO_ANNOTATION)).n)
         s->export_to = exports_of(a, o);
     take_session_labels(a, &o->meta.labels, true, s);
+    s->routes_by_address = str_eq(labels_get(&o->meta.annotations, STR(BY_ADDRESS_ANNOTATION)), STR(BY_ADDRESS_ROUTED));
+    s->monitors = arena_str(a, labels_get(&o->meta.annotations, STR(MONITORS_ANNOTATION)));
     for (size_t i = 0; i < d->ports_count; i++) {
         const struct service_document_port *p = &d->ports[i];
 
@@ -706,8 +710,10 @@ void catalog_build(const struct catalog_input *in, struct catalog *c)
     map_done(&b.places);
     map_done(&b.registered_ports);
     catalog_index(c);
-    for (size_t i = 0; i < c->service_count; i++)
+    for (size_t i = 0; i < c->service_count; i++) {
         role_holder_choose(c->services[i]);
+        routed_find_addresses(c->services[i], a);
+    }
     c->gateway_identities = gateway_identities_list(in, GATEWAY_OF_MESH, a);
     c->namespace_gateways = gateway_identities_list(in, GATEWAY_OF_NAMESPACE, a);
     catalog_find_gateways(c, in);

@@ -130,7 +130,7 @@ static bool encode_service(struct str key, const struct resource *r, struct aren
     struct service s = {0};
 
     if (!catalog_read_service(r, a, &s) || !directory_accepts(&s) || s.yields_name ||
-        s.session_cookie.n || s.session_header.n)
+        s.session_cookie.n || s.session_header.n || s.routed_count)
         return false;
     buf_addc(b, (char)((s.vip4.family ? HAS_IP4 : 0) | (s.vip6.family ? HAS_IP6 : 0) |
                        (s.is_external ? IS_EXTERNAL : 0) | (s.export_to.n ? IS_EXPORTED : 0)));
@@ -212,6 +212,7 @@ static bool encode_members(const struct resource *r, struct arena *a, struct buf
         return false;
     for (const struct node *identity = root->first; identity; identity = identity->next) {
         put_text(b, identity->key);
+        buf_addc(b, (char)node_is_true(identity, "selected"));
         for (size_t i = 0; i < COUNT(member_lists); i++) {
             if (!encode_addresses(node_get(identity, str_from(member_lists[i])), b))
                 return false;
@@ -237,17 +238,28 @@ static struct addr read_address(struct str *row)
     return at;
 }
 
-void service_row_members(struct str value, struct member_table *to)
+void service_row_members(struct str key, struct str value, struct str domain,
+                         struct member_table *to)
 {
-    while (value.n) {
-        struct str identity = read_text(&value);
+    _Alignas(max_align_t) char room[2 * PACKED_KEY_MAX];
+    struct service names = {0};
+    struct arena a;
 
+    arena_init_with(&a, room, sizeof(room));
+    fill_names(key, domain, &a, &names);
+    while (value.n) {
+        struct member_address m = {.identity = read_text(&value), .service = names.key};
+
+        m.is_selected = read_byte(&value);
         for (size_t i = 0; i < COUNT(member_lists); i++) {
-            for (uint32_t left = read_count(&value); left > 0; left--)
-                member_table_add(
-                    to, &(struct member_address){read_address(&value), identity, i == 0, false});
+            m.is_strict = i == 0;
+            for (uint32_t left = read_count(&value); left > 0; left--) {
+                m.at = read_address(&value);
+                member_table_add(to, &m);
+            }
         }
     }
+    arena_done(&a);
 }
 
 static void write_addresses(struct str *value, const char *name, struct json_writer *w)
@@ -270,10 +282,14 @@ static void write_members(struct str value, struct buf *json)
 
     json_object(&w, NULL);
     while (value.n) {
+        bool is_selected;
+
         json_key(&w, read_text(&value));
+        is_selected = read_byte(&value);
         json_object(&w, NULL);
         write_addresses(&value, "strict", &w);
         write_addresses(&value, "permissive", &w);
+        json_flag(&w, "selected", is_selected);
         json_end(&w);
     }
     json_end(&w);

@@ -27,4 +27,5 @@ struct str service_row_resource(enum service_table_part table, struct str key, s
 
 struct service *service_row_service(struct str key, struct str value, struct str domain,
                                     struct arena *a);
-void service_row_members(struct str value, struct member_table *to);
+void service_row_members(struct str key, struct str value, struct str domain,
+                         struct member_table *to);

@@ -91,7 +91,7 @@ void service_table_add_members(const struct service_table *k, struct member_tabl
     const struct packed *t = k ? k->tables[SERVICE_TABLE_MEMBERS] : NULL;
 
     for (size_t i = 0; i < packed_count(t); i++)
-        service_row_members(packed_value(t, i), to);
+        service_row_members(packed_key(t, i), packed_value(t, i), k->domain, to);
 }
 
 static void emit_row(const struct service_table *k, enum service_table_part table, size_t row,

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
@@ -158,6 +159,22 @@ static bool read_blocks(const struct sync_reading *r, struct service *s, const s
     return true;
 }
 
+static bool read_routed(struct sync_reading *r, struct service *s, const struct node *list)
+{
+    s->routed = ARENA_ARRAY(r->into, list ? list->count : 0, struct routed_address);
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        struct routed_address one = {.network = retain_text(r, n, "network")};
+        uint64_t port;
+
+        if (!addr_parse(node_text(n, "address"), &one.at) ||
+            !str_uint(node_text(n, "port"), 1, UINT16_MAX, &port))
+            return false;
+        one.port = (uint16_t)port;
+        NEXT_SLOT(s->routed, s->routed_count, list->count) = one;
+    }
+    return true;
+}
+
 static bool fill_service(struct sync_reading *r, struct service *s, struct str key,
                          const struct node *n)
 {
@@ -177,11 +194,13 @@ static bool fill_service(struct sync_reading *r, struct service *s, struct str k
     s->session_cookie = retain_text(r, n, "sessionCookie");
     s->session_header = retain_text(r, n, "sessionHeader");
     s->export_to = retain_text(r, n, "exportTo");
+    s->monitors = retain_text(r, n, "monitors");
     if (s->ns.n == 0 || s->fqdn.n == 0 ||
         !str_eq(model_service_key(&r->nodes, s->ns, s->fqdn), key) ||
         !read_ip(n, "vip4", &s->vip4) || !read_ip(n, "vip6", &s->vip6) ||
         !read_ports(r, n, &s->ports, &s->port_count) ||
         !read_blocks(r, s, node_get(n, STR("blocks"))) ||
+        !read_routed(r, s, node_get(n, STR("routed"))) ||
         (since.n && !str_uint(since, 0, INT64_MAX, &since_s)))
         return false;
     s->since_s = (int64_t)since_s;
@@ -316,7 +335,7 @@ static bool read_endpoints(struct sync_reading *r, struct str service, const str
            read_workloads(r, service, node_get(n, STR("withdrawn")), STR(WITHDRAWN_DRAINED));
 }
 
-static bool read_members(struct catalog *c, const struct node *n)
+static bool read_members(struct catalog *c, struct str service, const struct node *n)
 {
     if (!c->members)
         c->members = member_table_new();
@@ -324,6 +343,8 @@ static bool read_members(struct catalog *c, const struct node *n)
         for (const struct node *list = who->first; list; list = list->next) {
             for (const struct node *at = list->first; at; at = at->next) {
                 struct member_address m = {.identity = who->key,
+                                           .service = service,
+                                           .is_selected = node_is_true(who, "selected"),
                                            .is_strict = str_eq(list->key, STR("strict"))};
 
                 if (!addr_parse(at->text, &m.at))
@@ -362,7 +383,7 @@ void catalog_settle_members(struct catalog *c)
     }
 }
 
-void catalog_add_members(struct catalog *c, struct str json)
+void catalog_add_members(struct catalog *c, struct str service, struct str json)
 {
     struct arena nodes;
     struct node *n;
@@ -370,7 +391,7 @@ void catalog_add_members(struct catalog *c, struct str json)
 
     arena_init(&nodes);
     if (json_read(json, &nodes, &n, &err) == 0) /* catalog_write_members writes JSON */
-        (void)read_members(c, n);               /* likewise */
+        (void)read_members(c, service, n);      /* likewise */
     arena_done(&nodes);
 }
 
@@ -496,7 +517,7 @@ static bool read_as(struct sync_reading *r, struct str kind, struct str name, co
     if (str_eq(kind, STR("network")))
         return read_gateways(r, name, n);
     /* An unknown kind comes from a newer server, and is ignored. */
-    return !str_eq(kind, STR("members")) || read_members(r->c, n);
+    return !str_eq(kind, STR("members")) || read_members(r->c, name, n);
 }
 
 static void read_resource(struct sync_reading *r, struct findings *f)

@@ -71,8 +71,9 @@ void catalog_write_endpoints(struct workload *const *workloads, size_t count, st
 void catalog_write_workloads(struct workload *const *workloads, size_t count, struct buf *json);
 void catalog_write_members(const struct service *s, struct buf *json);
 void catalog_write_gateways(const struct catalog *c, struct str network, struct buf *json);
-void catalog_add_members(struct catalog *c, struct str json); /* from catalog_write_members() */
-void catalog_settle_members(struct catalog *c);               /* once all were added */
+/* `json` is from catalog_write_members() for the service with this key. */
+void catalog_add_members(struct catalog *c, struct str service, struct str json);
+void catalog_settle_members(struct catalog *c); /* once all were added */
 
 /* Registrations, as sent in hello and register. */
 void sync_write_registration(const struct local_service *s, struct buf *json);

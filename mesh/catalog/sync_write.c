@@ -5,7 +5,8 @@
  * `workloads`, `named` ones that the agent resolves itself, `unhealthy` ones, and other `withdrawn`
  * ones that callers may try. Its members have, for each SPIFFE URI, the `strict` and `permissive`
  * addresses at which hosts accept mutual TLS from callers that dial them directly. The key
- * `unpinned` has those addresses that may move to another host. */
+ * `unpinned` has those addresses that may move to another host. An identity is `selected` if its
+ * workloads are registered under other names. */
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/role_holder.h"
 #include "mesh/catalog/sync.h"
@@ -73,6 +74,22 @@ static void write_blocks(struct json_writer *json, const struct service *s)
     json_end(json);
 }
 
+static void write_routed(struct json_writer *json, const struct service *s)
+{
+    if (s->routed_count == 0)
+        return;
+    json_array(json, "routed");
+    for (size_t i = 0; i < s->routed_count; i++) {
+        json_object(json, NULL);
+        write_addr(json, "address", &s->routed[i].at);
+        json_str_if(json, "network", s->routed[i].network);
+        json_uint(json, "port", s->routed[i].port);
+        json_end(json);
+    }
+    json_end(json);
+    json_str_if(json, "monitors", s->monitors);
+}
+
 void catalog_write_service(const struct service *s, struct buf *b)
 {
     struct json_writer writer = json_writer(b), *json = &writer;
@@ -94,6 +111,7 @@ void catalog_write_service(const struct service *s, struct buf *b)
     json_str_if(json, "sessionCookie", s->session_cookie);
     json_str_if(json, "sessionHeader", s->session_header);
     json_str_if(json, "exportTo", s->export_to);
+    write_routed(json, s);
     if (s->since_s)
         json_uint(json, "since", (uint64_t)s->since_s);
     json_end(json);
@@ -253,6 +271,15 @@ static size_t write_floating(const struct service *s, struct json_writer *json)
     return count;
 }
 
+static bool is_only_selected(const struct service *s, struct str identity)
+{
+    for (size_t i = 0; i < s->workload_count; i++) {
+        if (str_eq(s->workloads[i]->identity, identity) && str_eq(s->workloads[i]->name, s->name))
+            return false;
+    }
+    return true;
+}
+
 void catalog_write_members(const struct service *s, struct buf *b)
 {
     struct json_writer writer = json_writer(b), *json = &writer;
@@ -270,6 +297,7 @@ void catalog_write_members(const struct service *s, struct buf *b)
         json_object(json, NULL);
         write_member_ports(s, identity, true, json);
         write_member_ports(s, identity, false, json);
+        json_flag(json, "selected", is_only_selected(s, identity));
         json_end(json);
     }
     if (write_floating(s, NULL) > 0) { /* in the form of an identity */

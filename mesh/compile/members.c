@@ -3,11 +3,15 @@
  * subsets. The bytes pass as TCP, and the called host's agent detects the protocol.
  *
  * One listener and one cluster serve all addresses, so hosts can come and go without a new
- * snapshot.
+ * snapshot. The listener also has the addresses whose calls a Service wants routed.
  */
+#include <stdlib.h>
+
+#include "mesh/base/bounded.h"
 #include "mesh/compile/endpoints.h"
 #include "mesh/compile/parts.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/schema/by_address.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/member_table.h"
 
@@ -66,6 +70,7 @@ static void add_containers(struct endpoint_set *set, const struct self *self, si
         if (!is_container(s) || endpoint_set_has(set, &s->listen))
             continue;
         m.identity = arena_str(&set->part.arena, s->identity);
+        m.service = arena_str(&set->part.arena, s->key);
         set->endpoints = compile_room(&set->part.arena, set->endpoints, set->count, cap,
                                       sizeof(struct endpoint));
         set->endpoints[set->count] = member_endpoint(&m);
@@ -92,6 +97,80 @@ struct endpoint_set *compile_member_endpoints(const struct catalog *c, const str
     return set;
 }
 
+/* ---- calls that are routed ---- */
+
+/* Several hosts may have one further address, such as that of a bridge. It then means this host. */
+static bool means_this_host(const struct self *self, const struct addr *at)
+{
+    bool is_own = false;
+
+    for (size_t i = 0; i < self->address_count; i++)
+        is_own |= addr_same_ip(&self->addresses[i], at);
+    for (size_t i = 0; i < self->service_count; i++)
+        is_own &= self->services[i].port != at->port;
+    return is_own;
+}
+
+/* Returns false if the caller keeps reaching the instance at this address. */
+static bool find_route(struct compiler *b, const struct service *s,
+                       const struct routed_address *from, struct address_route *out)
+{
+    struct addr *addresses;
+
+    if (compile_service_addresses(b, s, &addresses) == 0 ||
+        !scope_sees_port(&b->scope, s, from->port) || means_this_host(b->self, &from->at) ||
+        (from->network.n && b->who.network.n && !str_eq(from->network, b->who.network)))
+        return false;
+    *out = (struct address_route){.at = from->at, .to = addr_with_port(addresses[0], from->port)};
+    for (size_t i = 0; i < s->port_count; i++) {
+        if (s->ports[i].number == from->port)
+            out->protocol = app_protocol_of(common_protocol_at(s->ports[i].protocol, from->port));
+    }
+    return true;
+}
+
+static int compare_routes(const void *x, const void *y)
+{
+    const struct address_route *a = x, *b = y;
+    const int order = addr_order(&a->at, &b->at);
+
+    return order ? order : str_cmp(a->service, b->service);
+}
+
+/* Of several services with one address, the first key in alphabetical order has it. */
+static void keep_routes(struct listener *l, struct address_route *all, size_t count)
+{
+    qsort(all, count, sizeof(*all), compare_routes);
+    l->address_routes = ARENA_ARRAY(&l->part.arena, count, struct address_route);
+    for (size_t i = 0; i < count; i++) {
+        if (i == 0 || !addr_eq(&all[i].at, &all[i - 1].at))
+            NEXT_SLOT(l->address_routes, l->address_route_count, count) = all[i];
+    }
+}
+
+static void add_routes(struct compiler *b, struct listener *l)
+{
+    struct address_route *all = NULL;
+    size_t count = 0, cap = 0;
+
+    for (size_t i = 0; i < b->seen_count; i++) {
+        const struct service *s = b->services[i];
+        struct str key;
+
+        if (s->routed_count == 0 ||
+            by_address_is_monitor(s->monitors, b->who.workload, b->who.ns, b->self->host))
+            continue;
+        key = arena_str(&l->part.arena, s->key);
+        for (size_t k = 0; k < s->routed_count; k++) {
+            all = compile_room(&b->tmp, all, count, &cap, sizeof(*all));
+            if (find_route(b, s, &s->routed[k], &all[count]))
+                all[count++].service = key;
+        }
+    }
+    if (count > 0)
+        keep_routes(l, all, count);
+}
+
 void compile_members(struct compiler *b)
 {
     const struct addr nowhere = {0};
@@ -108,6 +187,7 @@ void compile_members(struct compiler *b)
     compile_listener_who(t.listener, &b->who);
     compile_add_plain_tcp_route(&t, STR("default"), STR(MEMBERS_CLUSTER));
     compile_tcp_end(&t);
+    add_routes(b, t.listener);
     snapshot_add_listener(b->out, t.listener);
     c = compile_new_cluster(b, STR(MEMBERS_CLUSTER), CLUSTER_ENDPOINTS);
     c->protocol = APP_TCP;

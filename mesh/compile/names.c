@@ -181,6 +181,13 @@ static void emit_service(const struct compiler *b, const struct service *s, comp
         if (service_has_no_address(s))
             fn(arg, NULL, s->ports[p].number);
     }
+    for (size_t i = 0; i < s->routed_count && (!b->mesh || b->mesh->auto_mtls); i++) {
+        const struct addr *at = &s->routed[i].at;
+        struct member_address member;
+
+        if (!member_table_find(b->c->members, at, &member)) /* members are listed in any case */
+            emit_address(fn, arg, at, at->port);
+    }
 }
 
 void compile_addresses(const struct catalog *c, const struct self *self, compile_address_fn *fn,

@@ -14,6 +14,7 @@
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
+#include "mesh/schema/by_address.h"
 
 bool decode_is_protobuf(const struct decoder *d)
 {
@@ -98,6 +99,17 @@ static const struct kind *decode_kind(const struct decoder *d, const struct node
     return k;
 }
 
+static void check_by_address_annotation(const struct decoder *d, const struct node *n)
+{
+    if (d->m->kind->id != KIND_SERVICE)
+        decode_point_at_key(decode_fail(d, n, FIND_VALUE, "annotation %.*s is for Service only", STR_ARG(n->key)), n);
+    else if (str_eq(n->key, STR(BY_ADDRESS_ANNOTATION)) && !str_eq(n->text, STR(BY_ADDRESS_ROUTED)) &&
+             !str_eq(n->text, STR(BY_ADDRESS_DIRECT)))
+        (void)decode_fail(d, n, FIND_VALUE, "must be " BY_ADDRESS_ROUTED " or " BY_ADDRESS_DIRECT);
+    else if (str_eq(n->key, STR(MONITORS_ANNOTATION)) && !by_address_is_list(n->text))
+        (void)decode_fail(d, n, FIND_VALUE, "must be names of hosts or services, separated by commas");
+}
+
 /* A Service has no exportTo in its spec, so Istio reads it here: namespaces by comma. */
 static void check_export_annotation(const struct decoder *d, const struct node *n)
 {
@@ -155,6 +167,8 @@ static void check_annotation(const struct decoder *d, const struct node *n)
         check_authorities_annotation(d, n);
     else if (str_eq(n->key, STR(EXPORT_TO_ANNOTATION)))
         check_export_annotation(d, n);
+    else if (str_eq(n->key, STR(BY_ADDRESS_ANNOTATION)) || str_eq(n->key, STR(MONITORS_ANNOTATION)))
+        check_by_address_annotation(d, n);
     else if (str_eq(n->key, STR("proxy.istio.io/config")))
         decode_point_at_key(decode_fail(d, n, FIND_NOT_YET, "annotation %.*s is not supported yet",
                                         STR_ARG(n->key)),

@@ -13,6 +13,7 @@
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/wasm.h"
+#include "mesh/schema/by_address.h"
 #include "mesh/schema/expected_traffic.h"
 
 /* "/spec/ports" of "/spec/ports/0". */
@@ -102,7 +103,7 @@ static const char *const annotations[] = {
     ERROR_PAGE_TYPE_ANNOTATION, INTERCEPT_ERRORS_ANNOTATION, JWKS_AUTHORITIES_ANNOTATION,
     "istio.io/dry-run",         CLUSTERS_ANNOTATION,         FIRST_ANNOTATION,
     BACKGROUND_ANNOTATION,      VM_CONFIG_ANNOTATION,        PLUGIN_CONFIG_ANNOTATION,
-    EXPECTED_ANNOTATION};
+    EXPECTED_ANNOTATION,        BY_ADDRESS_ANNOTATION,       MONITORS_ANNOTATION};
 
 static void check_expected(const struct check *c, const struct object *o, const struct node *n)
 {

@@ -1,5 +1,7 @@
 #include "mesh/schema/by_address.h"
 
+#include "mesh/base/addr.h"
+
 bool by_address_is_monitor(struct str monitors, struct str name, struct str ns, struct str host)
 {
     struct str item, first;
@@ -12,4 +14,21 @@ bool by_address_is_monitor(struct str monitors, struct str name, struct str ns, 
             return true;
     }
     return false;
+}
+
+bool by_address_is_list(struct str monitors)
+{
+    struct str item;
+    struct addr ip;
+
+    while (str_next(&monitors, ',', &item)) {
+        item = str_trim(item);
+        if (item.n == 0 || addr_parse_ip(item, &ip))
+            return false;
+        for (size_t i = 0; i < item.n; i++) {
+            if (!str_has(STR("abcdefghijklmnopqrstuvwxyz0123456789-."), item.p[i]))
+                return false;
+        }
+    }
+    return true;
 }

@@ -18,3 +18,5 @@
 
 /* Does a list of monitors have the caller with this name and namespace, or its host? */
 bool by_address_is_monitor(struct str monitors, struct str name, struct str ns, struct str host);
+/* Is the text a list of such names? An empty one is. */
+bool by_address_is_list(struct str monitors);

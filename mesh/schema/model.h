@@ -54,6 +54,7 @@ struct service_port {
 /* An address of an instance, and the port of its service that it stands for. */
 struct routed_address {
     struct addr at;
+    struct str network; /* of the instance, or empty */
     uint16_t port;
 };
 

@@ -5,10 +5,13 @@
 #include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 
+#define TEXT_MAX 0x3fffu /* of a text in a row; no identity or key is so long */
+
 struct row {
     struct addr at;
-    uint32_t identity; /* its place in `identities` */
-    uint32_t identity_bytes : 30, is_strict : 1, is_floating : 1;
+    uint32_t identity; /* its place in `identities`, where the service's key follows it */
+    uint32_t identity_bytes : 14, service_bytes : 14, is_strict : 1, is_floating : 1,
+        is_selected : 1;
 };
 
 struct member_table {
@@ -40,16 +43,29 @@ static struct str identity_of(const struct member_table *t, const struct row *r)
     return str_sub(buf_str(&t->identities), r->identity, r->identity_bytes);
 }
 
+static struct str service_of(const struct member_table *t, const struct row *r)
+{
+    return str_sub(buf_str(&t->identities), r->identity + r->identity_bytes, r->service_bytes);
+}
+
 void member_table_add(struct member_table *t, const struct member_address *m)
 {
-    struct row r = {m->at, (uint32_t)t->identities.n, m->identity.n & (INT32_MAX >> 1),
-                    m->is_strict, false};
+    const struct row *last = t->count > 0 ? &t->rows[t->count - 1] : NULL;
+    struct row r = {.at = m->at,
+                    .identity = (uint32_t)t->identities.n,
+                    .identity_bytes = m->identity.n & TEXT_MAX,
+                    .service_bytes = m->service.n & TEXT_MAX,
+                    .is_strict = m->is_strict,
+                    .is_selected = m->is_selected};
 
     /* The addresses of one service are added together. */
-    if (t->count > 0 && str_eq(identity_of(t, &t->rows[t->count - 1]), m->identity))
-        r.identity = t->rows[t->count - 1].identity;
-    else
+    if (last && str_eq(identity_of(t, last), m->identity) &&
+        str_eq(service_of(t, last), m->service)) {
+        r.identity = last->identity;
+    } else {
         buf_add(&t->identities, m->identity);
+        buf_add(&t->identities, m->service);
+    }
     ARRAY_PUSH(t->rows, t->count, t->cap, r);
 }
 
@@ -61,7 +77,11 @@ static int compare_rows(const void *x, const void *y, void *table)
 
     if (order == 0)
         order = (int)b->is_strict - (int)a->is_strict;
-    return order ? order : str_cmp(identity_of(table, a), identity_of(table, b));
+    if (order == 0)
+        order = str_cmp(identity_of(table, a), identity_of(table, b));
+    if (order == 0)
+        order = (int)a->is_selected - (int)b->is_selected;
+    return order ? order : str_cmp(service_of(table, a), service_of(table, b));
 }
 
 static void fold_floating(struct member_table *t)
@@ -99,7 +119,12 @@ struct member_address member_table_at(const struct member_table *t, size_t row)
 {
     const struct row *r = &t->rows[row];
 
-    return (struct member_address){r->at, identity_of(t, r), r->is_strict, r->is_floating};
+    return (struct member_address){.at = r->at,
+                                   .identity = identity_of(t, r),
+                                   .service = service_of(t, r),
+                                   .is_selected = r->is_selected,
+                                   .is_strict = r->is_strict,
+                                   .is_floating = r->is_floating};
 }
 
 size_t member_table_seek(const struct member_table *t, const struct addr *at)
@@ -145,7 +170,8 @@ bool member_table_equal(const struct member_table *a, const struct member_table 
         struct member_address x = member_table_at(a, i), y = member_table_at(b, i);
 
         is = addr_eq(&x.at, &y.at) && x.is_strict == y.is_strict &&
-             x.is_floating == y.is_floating && str_eq(x.identity, y.identity);
+             x.is_floating == y.is_floating && str_eq(x.identity, y.identity) &&
+             x.is_selected == y.is_selected && str_eq(x.service, y.service);
     }
     return is;
 }
@@ -155,11 +181,15 @@ bool member_table_equal(const struct member_table *a, const struct member_table 
 struct endpoint member_endpoint(const struct member_address *m)
 {
     struct endpoint e = endpoint_unlabelled(m->at);
+    struct str rest = m->service;
 
     e.is_mesh = true;
     e.takes_plaintext = !m->is_strict;
     e.is_floating = m->is_floating;
     e.identity = m->identity;
+    e.service = m->service;
+    if (!m->is_selected && str_cut(&rest, '/', &e.workload_ns))
+        (void)str_cut(&rest, '.', &e.workload); /* a registered name has a domain */
     return e;
 }
 

@@ -18,6 +18,8 @@
 struct member_address {
     struct addr at;
     struct str identity; /* SPIFFE URI */
+    struct str service;  /* its key */
+    bool is_selected;    /* the instance is registered under another name */
     bool is_strict;      /* plaintext is refused there */
     bool is_floating;    /* set by the table */
 };
@@ -27,8 +29,8 @@ void member_table_add(struct member_table *t, const struct member_address *m); /
 /* Seal the table after adding and before searching. */
 void member_table_seal(struct member_table *t);
 
-/* Rows are sorted by address. Several services, or hosts of separate networks, may share one. NULL
- * is an empty table. */
+/* Rows are sorted by address. Several services, or hosts of separate networks, may share one; the
+ * name under which an instance is registered comes first. NULL is an empty table. */
 size_t member_table_count(const struct member_table *t);
 struct member_address member_table_at(const struct member_table *t, size_t row);
 /* Return the first row at or after this address. */
@@ -39,6 +41,6 @@ bool member_table_find(const struct member_table *t, const struct addr *at,
 bool member_table_serves(const struct member_table *t, struct str identity, uint16_t port);
 bool member_table_equal(const struct member_table *a, const struct member_table *b);
 
-struct endpoint member_endpoint(const struct member_address *m); /* borrows its identity */
+struct endpoint member_endpoint(const struct member_address *m); /* borrows its texts */
 /* Is it an address of this host? The port does not count. */
 bool endpoint_set_is_own(const struct endpoint_set *set, const struct addr *at);

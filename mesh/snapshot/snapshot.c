@@ -600,6 +600,23 @@ const struct listener *snapshot_members(const struct snapshot *s)
     return map_get(&s->by_outbound, listener_key(&nowhere, true, &k));
 }
 
+static int compare_with_route(const void *at, const void *route)
+{
+    return addr_order(at, &((const struct address_route *)route)->at);
+}
+
+const struct address_route *listener_address_route(const struct listener *l, const struct addr *at)
+{
+    if (!l || l->address_route_count == 0)
+        return NULL;
+    return bsearch(at, l->address_routes, l->address_route_count, sizeof(*l->address_routes), compare_with_route);
+}
+
+const struct address_route *snapshot_address_route(const struct snapshot *s, const struct addr *at)
+{
+    return listener_address_route(snapshot_members(s), at);
+}
+
 const struct listener *snapshot_inbound(const struct snapshot *s, uint16_t port)
 {
     struct addr at = {.port = port};

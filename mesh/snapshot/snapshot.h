@@ -139,6 +139,7 @@ struct endpoint {
     uint32_t share;        /* index of its locality's among the set's shares, if it has any */
     struct str locality;   /* region/zone/subzone, or empty */
     struct str identity;   /* expected SPIFFE URI, empty if unknown */
+    struct str service;    /* BALANCE_DIALLED: the key of its service */
     struct str identities; /* while its account changes: `identity`, a space and the former one */
     struct str relayed_to; /* a gateway of our network, which passes on to this one; else empty */
     struct str sni;        /* in place of the cluster's; or empty */
@@ -514,6 +515,13 @@ enum client_cert_rule {
     CLIENT_CERT_KEEP,    /* what any client says */
 };
 
+/* A call to the address of an instance that is served as one to its service (mesh/schema/by_address.h). */
+struct address_route {
+    struct addr at, to;         /* the instance's address, and the service's */
+    struct str service;         /* its key */
+    enum app_protocol protocol; /* of that port */
+};
+
 struct listener {
     struct part part;
     struct str name;
@@ -574,6 +582,8 @@ struct listener {
     struct str workload, workload_ns, app, version, canonical_service, canonical_revision;
     struct str network; /* or empty */
     struct str service_fqdn, service_name, service_ns; /* inbound */
+    struct address_route *address_routes; /* of snapshot_members(); sorted by `at` */
+    size_t address_route_count;
 };
 
 /* ---- the root ---- */
@@ -698,6 +708,8 @@ bool endpoint_set_find(const struct endpoint_set *set, const struct addr *at, st
 bool endpoint_set_has(const struct endpoint_set *set, const struct addr *at);
 struct endpoint_set *endpoint_set_of_members(struct member_table *t); /* a new part without endpoints; it refers to `t`, if there is one */
 const struct listener *snapshot_members(const struct snapshot *s); /* for calls to hosts of the mesh by their own addresses; or NULL */
+const struct address_route *snapshot_address_route(const struct snapshot *s, const struct addr *at); /* or NULL */
+const struct address_route *listener_address_route(const struct listener *l, const struct addr *at); /* or NULL; so may `l` be */
 
 struct endpoint endpoint_unlabelled(struct addr at); /* of which no more is known than its address */
 

@@ -277,6 +277,7 @@ static const struct member endpoint_rows[] = {
     MEMBER("share", struct endpoint, share),
     MEMBER("locality", struct endpoint, locality),
     MEMBER("identity", struct endpoint, identity),
+    MEMBER("service", struct endpoint, service, .is_optional = true),
     MEMBER("identities", struct endpoint, identities, .is_optional = true),
     MEMBER("relayedTo", struct endpoint, relayed_to, .is_optional = true),
     MEMBER("sni", struct endpoint, sni, .is_optional = true),
@@ -298,6 +299,7 @@ static const char *const rings[] = {[RING_NONE] = "none", [RING_POINTS] = "point
 static const struct member member_rows[] = {
     MEMBER("address", struct member_address, at),
     MEMBER("identity", struct member_address, identity),
+    MEMBER("service", struct member_address, service),
     MEMBER("strict", struct member_address, is_strict),
 };
 static const struct shape member_shape = SHAPE(member_rows);
@@ -670,6 +672,14 @@ static const struct shape site_shape = SHAPE(site_rows);
 static const struct member table_name_rows[] = {MEMBER("routeTable", struct route_table, name)};
 static const struct shape table_name_shape = SHAPE(table_name_rows);
 
+static const struct member address_route_rows[] = {
+    MEMBER("address", struct address_route, at),
+    MEMBER("to", struct address_route, to),
+    MEMBER("service", struct address_route, service),
+    NAMED("protocol", struct address_route, protocol, protocols),
+};
+static const struct shape address_route_shape = SHAPE(address_route_rows);
+
 static const struct member listener_rows[] = {
     MEMBER("name", struct listener, name),
     NAMED("kind", struct listener, kind, listener_kinds),
@@ -723,6 +733,7 @@ static const struct member listener_rows[] = {
     MEMBER("serviceFqdn", struct listener, service_fqdn),
     MEMBER("serviceName", struct listener, service_name),
     MEMBER("serviceNamespace", struct listener, service_ns),
+    LIST("addressRoutes", struct listener, address_routes, address_route_count, AS_OBJECT, .of = &address_route_shape, .is_optional = true),
 };
 const struct shape snapshot_listener_shape = SHAPE(listener_rows);
 

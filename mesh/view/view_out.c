@@ -253,7 +253,7 @@ void view_put_members(struct view_out *x, const struct service *s)
     }
     buf_clear(&x->text);
     write_members(x, s);
-    catalog_add_members(x->picked, buf_str(&x->text));
+    catalog_add_members(x->picked, s->key, buf_str(&x->text));
 }
 
 /* The workloads of a service that is subscribed to, until all are known. */

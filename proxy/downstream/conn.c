@@ -493,6 +493,7 @@ void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned
     io_pair(io, task, note_shift, c->io, &c->task, 0);
     c->is_pair = c->client.info.is_from_host = true;
     c->pair_protocol = protocol;
+    c->client.info.is_by_address = protocol == APP_SNIFF; /* any other caller knows the protocol */
     c->client.info.container = *container;
     c->client.info.original = *to;
     c->client.info.is_from_gateway = addr_is_loopback(from);

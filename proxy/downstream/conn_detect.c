@@ -140,7 +140,8 @@ static bool has_bound_source(const struct connection_info *i)
 
     return i->kind == LISTENER_OUTBOUND && !i->listener->is_bound &&
            !addr_is_loopback(&i->remote) &&
-           !(local_address_towards(&i->original, &usual) && addr_same_ip(&usual, &i->remote)) &&
+           !(local_address_towards(connection_dialled(i), &usual) &&
+             addr_same_ip(&usual, &i->remote)) &&
            local_address_exists(&i->remote);
 }
 
@@ -167,6 +168,7 @@ static enum conn_state refuse_unlisted(struct conn *c)
 
 enum conn_state conn_on_accept(struct conn *c)
 {
+    const struct address_route *routed;
     struct snap *rules;
 
     if (c->client.info.original.family == 0 && !find_original(c))
@@ -185,6 +187,11 @@ enum conn_state conn_on_accept(struct conn *c)
         return conn_refuse(c, OUTCOME_NO_OWNER);
     c->snap = snap_ref(rules);
     c->client.info.listener = client_listener(&c->client, c->snap->root);
+    routed = conn_address_route(c);
+    if (routed && routed->protocol == APP_TCP && conn_take_address_route(c, STR_NONE)) {
+        routed = NULL;
+        c->client.info.listener = client_listener(&c->client, c->snap->root);
+    }
     if (!c->client.info.listener)
         return conn_refuse(c, OUTCOME_NO_LISTENER);
     c->client.info.kind = c->client.info.listener->kind;
@@ -219,8 +226,8 @@ enum conn_state conn_on_accept(struct conn *c)
         return start_tls(c);
     if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->mtls != MTLS_DISABLE)
         return CONN_SNIFF;
-    c->may_name_service = conn_may_name_service(c);
-    if (c->client.info.listener->reads_sni || c->may_name_service)
+    c->may_name_service = !routed && conn_may_name_service(c);
+    if (c->client.info.listener->reads_sni || c->may_name_service || routed)
         return CONN_SNIFF;
     return by_protocol(c, CONN_SNIFF);
 }
@@ -512,6 +519,8 @@ enum conn_state conn_on_sniff(struct conn *c)
         io_want_read(c->io, true);
         return waits_anew ? await_rest(c, is_hello) : CONN_SNIFF;
     }
+    if (conn_take_address_route(c, (struct str){(const char *)text, v == SNIFF_HTTP1 ? have : 0}))
+        return accept_again(c);
     c->is_guess = have == 0;
     if (v == SNIFF_HTTP1 && c->may_name_service && !r.is_to_proxy &&
         conn_take_named_service(c, (struct str){(const char *)text, have}))
@@ -551,6 +560,8 @@ static void keep_peer(struct conn *c)
     c->client.info.cert = tls_take_shown(c->io->tls);
     if (!c->client.by_name)
         note_sni(c, sni);
+    c->client.info.is_by_address =
+        c->client.info.kind == LISTENER_INBOUND && is_mesh_tls(c) && sni.n == 0;
     worker_count_handshake(c->client.worker, c->io->tls);
 }
 
@@ -658,7 +669,8 @@ enum conn_state conn_on_handshake(struct conn *c)
 
 struct addr conn_service(const struct conn *c)
 {
-    struct addr at = c->client.info.original;
+    const struct address_route *routed = conn_address_route(c);
+    struct addr at = routed ? routed->to : c->client.info.original;
 
     return c->client.info.kind == LISTENER_INBOUND ? (struct addr){.port = at.port} : at;
 }
@@ -669,6 +681,8 @@ int64_t conn_sniff_limit(struct conn *c)
     bool hello_may_come = l->kind == LISTENER_INBOUND && l->mtls != MTLS_DISABLE &&
                           !c->client.info.is_tls && !c->is_pair;
     int64_t most = c->snap->root->detection_ms, silence = 0;
+    const struct address_route *routed = conn_address_route(c);
+    const enum app_protocol protocol = routed ? routed->protocol : l->protocol;
     struct addr service = conn_service(c);
 
     c->is_wait_brief = false;
@@ -679,10 +693,10 @@ int64_t conn_sniff_limit(struct conn *c)
         c->may_be_silent = false;
         return most > 0 ? MIN(most, (int64_t)LIMIT_SNIFF_MS) : LIMIT_SNIFF_MS;
     }
-    if (c->first.n == 0 && l->protocol != APP_HTTP && (!l->reads_sni || conn_is_at_entry_port(c)) &&
+    if (c->first.n == 0 && protocol != APP_HTTP && (!l->reads_sni || conn_is_at_entry_port(c)) &&
         !(hello_may_come && l->mtls == MTLS_STRICT))
         silence = protocol_hints_silence_ms(&c->client.worker->proxy->protocol_hints, &service,
-                                            l->protocol == APP_TCP && !l->reads_sni,
+                                            protocol == APP_TCP && !l->reads_sni,
                                             hello_may_come ? &c->peer : NULL);
     if (silence > 0 && wasm_relay_is_needed(l))
         silence = MAX(silence, EXTEND_SILENCE_MS);

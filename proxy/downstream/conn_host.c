@@ -1,4 +1,4 @@
-/* Connections that are served by the Host header of their first request.
+/* Connections to a real address that are served by their first request, or as calls to a service.
  *
  * The port of a ServiceEntry without an address is captured for all destinations. A connection
  * there whose Host no document names is relayed as bytes, so that it is not changed.
@@ -6,12 +6,15 @@
  * With a search domain or an entry in /etc/hosts, "web" resolves to the machine web although the
  * mesh has a service web. The call then arrives as one to a host's own address, to which no rules
  * apply. If its Host header names the service, it is served as a call to the virtual address. A
- * request for the machine's full name or address still goes to the machine.
+ * request for the machine's full name or address still goes to the machine, unless the service
+ * routes calls by address (mesh/schema/by_address.h). Then all calls but scrapes go to the virtual
+ * address.
  */
 #include "proxy/downstream/conn_parts.h"
 
 #include <stdio.h>
 
+#include "mesh/schema/by_address.h"
 #include "mesh/schema/identity.h"
 #include "mesh/snapshot/directory.h"
 #include "proxy/upstream/balance/pick.h"
@@ -57,17 +60,42 @@ bool conn_may_name_service(const struct conn *c)
     return find_service(s, str_from(name), to->port, &ignored);
 }
 
-bool conn_take_named_service(struct conn *c, struct str head)
+static void replace_destination(struct conn *c, const struct addr *service)
 {
     struct connection_info *i = &c->client.info;
+
+    predial_discard(c->client.worker, &i->remote, &i->original);
+    i->dialled = i->original;
+    i->original = *service;
+}
+
+bool conn_take_named_service(struct conn *c, struct str head)
+{
     struct addr service;
 
-    if (!find_service(c->snap->root, http_host_name(http1_find_host(head)), i->original.port,
-                      &service))
+    if (!find_service(c->snap->root, http_host_name(http1_find_host(head)),
+                      c->client.info.original.port, &service))
         return false;
-    predial_discard(c->client.worker, &i->remote, &i->original);
-    c->client.dialled = i->original;
-    i->original = service;
+    replace_destination(c, &service);
+    return true;
+}
+
+const struct address_route *conn_address_route(const struct conn *c)
+{
+    return listener_address_route(c->client.info.listener, &c->client.info.original);
+}
+
+bool conn_take_address_route(struct conn *c, struct str head)
+{
+    const struct address_route *r = conn_address_route(c);
+    struct connection_info *i = &c->client.info;
+
+    if (!r || i->dialled.family || http1_find_header(head, STR(SCRAPE_HEADER)).n > 0)
+        return false;
+    replace_destination(c, &r->to);
+    i->is_routed = true;
+    i->container = (struct addr){0};
+    c->client.is_to_alias = false;
     return true;
 }
 

@@ -108,6 +108,10 @@ void conn_apply(struct conn *c);                   /* the worker's current snaps
 bool conn_may_name_service(const struct conn *c);
 /* If the request that begins with `head` names a service, make that the original destination. */
 bool conn_take_named_service(struct conn *c, struct str head);
+/* The route of the instance's address that the client has dialled, or NULL. */
+const struct address_route *conn_address_route(const struct conn *c);
+/* If there is one, and `head` is no scrape, make the service the original destination. */
+bool conn_take_address_route(struct conn *c, struct str head);
 /* Was the connection captured only because a ServiceEntry without an address has its port? */
 bool conn_is_at_entry_port(const struct conn *c);
 /* The same, and the request that begins with `head` is for a host that no document names. */

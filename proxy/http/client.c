@@ -75,7 +75,7 @@ void client_need_owner(struct client *c)
     if (!w->owners)
         w->owners = owners_new();
     if (c->owner.state == OWNER_UNASKED)
-        c->owner = owner_find(w->owners, &c->info.remote, &c->info.original);
+        c->owner = owner_find(w->owners, &c->info.remote, connection_dialled(&c->info));
 }
 
 static bool names_callers(const struct snapshot *s)
@@ -175,15 +175,16 @@ bool client_take_container_call(struct client *c)
     const struct snapshot *s = c->worker->snap->root;
     const struct listener *members;
 
-    /* The bridge's own address is that of whatever the host relays or masquerades. */
-    if (c->socket != SOCKET_INBOUND ||
-        !atomic_load_explicit(&aliases->takes_own_ports, memory_order_relaxed) ||
-        !aliases_is_container(aliases, &c->info.remote) || local_address_exists(&c->info.remote))
+    if (c->socket != SOCKET_INBOUND)
         return false;
     members = snapshot_members(s);
-    if (!members ||
-        !pick_has_dialled(c->worker, snapshot_cluster(s, members->tcp[0].clusters[0].cluster),
-                          &c->info.original))
+    if (!listener_address_route(members, &c->info.original) &&
+        !(members && atomic_load_explicit(&aliases->takes_own_ports, memory_order_relaxed) &&
+          pick_has_dialled(c->worker, snapshot_cluster(s, members->tcp[0].clusters[0].cluster),
+                           &c->info.original)))
+        return false;
+    /* The bridge's own address is that of whatever the host relays or masquerades. */
+    if (!aliases_is_container(aliases, &c->info.remote) || local_address_exists(&c->info.remote))
         return false;
     c->socket = SOCKET_OUTBOUND;
     return true;
@@ -230,7 +231,7 @@ static const struct listener *outbound_listener(const struct client *c, const st
     members = snapshot_members(s);
     l = l ? l : s->unknown;
     if (members &&
-        (!l ||
+        (!l || listener_address_route(members, at) ||
          pick_has_dialled(c->worker, snapshot_cluster(s, members->tcp[0].clusters[0].cluster), at)))
         return members;
     return l;
@@ -372,9 +373,9 @@ enum outcome client_pick(struct client *c, const struct cluster *cluster,
                          const struct addr *original, const struct balance_tried *tried,
                          const uint64_t *hash, struct picked *out)
 {
-    const bool keeps_dialled = cluster->balance == BALANCE_PASSTHROUGH && c->dialled.family;
-    const bool has_endpoint =
-        pick_begin(c->worker, cluster, keeps_dialled ? &c->dialled : original, tried, hash, out);
+    const bool keeps_dialled = cluster->balance == BALANCE_PASSTHROUGH && c->info.dialled.family;
+    const bool has_endpoint = pick_begin(
+        c->worker, cluster, keeps_dialled ? &c->info.dialled : original, tried, hash, out);
 
     if (!has_endpoint || (out->from && out->from->set->withdrawn_count > 0))
         probe_withdrawn(c, cluster);

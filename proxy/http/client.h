@@ -25,7 +25,6 @@ struct client {
     struct worker *worker;
     enum socket_kind socket; /* where it arrived; a pair in memory counts as inbound */
     struct addr socket_at;   /* the listening socket's address */
-    struct addr dialled;     /* if a Host header has replaced `info.original`; else family 0 */
     bool by_name;            /* its listener is a chain, found by the server name */
     bool is_http2;
     bool is_relayed;  /* the caller's proxy has passed its requests on as bytes, unread */
@@ -61,8 +60,8 @@ void client_find_owner(struct client *c, int fd);
 /* Looks the calling program up, unless that has been done. */
 void client_need_owner(struct client *c);
 /* Capture takes a container's call to a port of its own host as inbound, without an identity.
- * Where Consul's API gives out such addresses, this turns it into an outbound call, like one to
- * any other member. Returns true if it has. */
+ * Where Consul's API gives out such addresses, or the service routes their calls, this turns it
+ * into an outbound call, like one to any other member. Returns true if it has. */
 bool client_take_container_call(struct client *c);
 /* Turns a captured call to a guarded alias (proxy/worker/aliases.h) into one to its service. */
 void client_resolve_alias(struct client *c);

@@ -999,17 +999,41 @@ GETTER(destination_principal)
     return s->client->is_mutual ? text(own(s)->identity) : absent;
 }
 
-#define SERVICE(what, member)                                                                      \
-    GETTER(destination_##what)                                                                     \
-    {                                                                                              \
-        if (is_source(s))                                                                          \
-            return s->cluster ? text(s->cluster->member) : absent;                                 \
-        return text(own(s)->member);                                                               \
-    }
+struct service_names {
+    struct str fqdn, name, ns;
+};
 
-SERVICE(host, service_fqdn)
-SERVICE(host_name, service_name)
-SERVICE(host_namespace, service_ns)
+/* The endpoint of a call by address has the key of its service. */
+static struct service_names called_service(const struct stream_info *s)
+{
+    struct service_names n = {.fqdn = endpoint(s)->service};
+    struct str rest;
+
+    if (!is_source(s))
+        return (struct service_names){own(s)->service_fqdn, own(s)->service_name,
+                                      own(s)->service_ns};
+    if (!s->cluster)
+        return (struct service_names){0};
+    if (s->cluster->balance != BALANCE_DIALLED || !str_cut(&n.fqdn, '/', &n.ns))
+        return (struct service_names){s->cluster->service_fqdn, s->cluster->service_name,
+                                      s->cluster->service_ns};
+    n.name = rest = n.fqdn;
+    (void)str_cut(&rest, '.', &n.name); /* it has a domain */
+    return n;
+}
+
+GETTER(destination_host)
+{
+    return text(called_service(s).fqdn);
+}
+GETTER(destination_host_name)
+{
+    return text(called_service(s).name);
+}
+GETTER(destination_host_namespace)
+{
+    return text(called_service(s).ns);
+}
 
 GETTER(reporter)
 {

@@ -39,6 +39,7 @@ struct connection_info {
     struct addr balancer;         /* the peer that sent a PROXY header; else family 0 */
     struct addr source;           /* the host's address for a caller on loopback; else family 0 */
     struct addr original;         /* the original destination */
+    struct addr dialled;          /* if a service's address has replaced it; else family 0 */
     struct addr container;        /* the container's address, if that was called; else family 0 */
     struct str peer_uri;          /* the client's authenticated identity, or empty */
     struct identity *peer;        /* the same in its parts; NULL: it is no service's */
@@ -50,6 +51,8 @@ struct connection_info {
     const char *tls_version, *tls_cipher; /* NULL: no TLS */
     enum partner partner;                 /* if it is one, peer_uri and peer are not the mesh's */
     bool is_mutual, is_tls;               /* identity proven; a TLS session of ours */
+    bool is_routed;                       /* its Service has replaced `dialled`, not a header */
+    bool is_by_address;                   /* inbound: an agent has relayed a call by address */
     bool has_bound_source;                /* a program of this host has chosen its address */
     bool is_from_host;                    /* inbound: the caller has come through this agent */
     bool
@@ -61,6 +64,12 @@ struct connection_info {
 static inline const struct addr *connection_source(const struct connection_info *c)
 {
     return c->source.family ? &c->source : &c->remote;
+}
+
+/* The destination that the client's own socket has. */
+static inline const struct addr *connection_dialled(const struct connection_info *c)
+{
+    return c->dialled.family ? &c->dialled : &c->original;
 }
 
 /* The client's identity for applications and authorizers, which would believe a member's name. */
@@ -130,3 +139,9 @@ struct stream_info {
     int64_t sent_ms, answered_ms; /* the last attempt: request head sent, response head received */
     int64_t replied_ms;           /* the response head went to the client */
 };
+
+/* Has a member called an instance at its address, so that no route applies? */
+static inline bool stream_info_is_by_address(const struct stream_info *s)
+{
+    return s->client->is_by_address || (s->cluster && s->cluster->balance == BALANCE_DIALLED);
+}

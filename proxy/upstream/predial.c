@@ -28,7 +28,8 @@ struct key {
 struct predial {
     struct predials *all;
     struct key key;
-    struct addr caller;
+    struct addr caller, to;
+    int64_t started_ms;
     struct addr alias; /* that is only tried; family 0: the tunnel takes the socket */
     struct task task;
     struct timer timer;
@@ -40,6 +41,7 @@ struct predial {
 
 struct predials {
     struct worker *worker;
+    predial_failure_fn *on_failure;
     struct syn_queue queue;
     struct task task;
     struct timer timer;
@@ -115,16 +117,33 @@ static enum syn_verdict verdict_for(int error, const struct addr *caller, bool i
     return is_to_alias ? SYN_DROP : SYN_PASS;
 }
 
+/* Return the verdict, and report the failure unless a tunnel will. */
+static enum syn_verdict fail(const struct predials *all, const struct predial_failure *f,
+                             bool is_to_alias)
+{
+    const enum syn_verdict v = verdict_for(f->error, &f->from, is_to_alias);
+
+    if (v != SYN_PASS && !is_to_alias)
+        all->on_failure(all->worker, f);
+    return v;
+}
+
 static void run_one(struct task *t, unsigned notes)
 {
     struct predial *d = CONTAINER(t, struct predial, task);
     int error = ETIMEDOUT, fd;
     socklen_t size = sizeof(error);
 
+    if (d->watch.fd < 0) { /* the tunnel has had its time to take the socket */
+        finish(d, SYN_PASS);
+        return;
+    }
     if ((notes & N_READY) && getsockopt(d->watch.fd, SOL_SOCKET, SO_ERROR, &error, &size) < 0)
         error = errno;
     if (error) {
-        finish(d, verdict_for(error, &d->caller, d->alias.family));
+        const struct predial_failure f = {d->caller, d->to, error, d->started_ms};
+
+        finish(d, fail(d->all, &f, d->alias.family));
         return;
     }
     if (d->alias.family) {
@@ -145,17 +164,25 @@ static void start(struct predials *all, const struct syn *s, const struct key *k
 {
     struct proxy_shared *p = all->worker->proxy;
     int error, fd = callers_dial_out(&p->callers, &s->from, true, &s->to, p->mark, &error);
+    const int64_t now_ms = loop_now_ms(all->worker->loop);
     struct predial *d;
 
     if (error != 0 && error != EINPROGRESS) {
+        const struct predial_failure f = {s->from, s->to, error, now_ms};
+
         if (fd >= 0)
             (void)close(fd); /* it never connected */
-        answer(all, s->id, verdict_for(error, &s->from, is_to_alias));
+        answer(all, s->id, fail(all, &f, is_to_alias));
         return;
     }
     d = MEM_NEW(struct predial);
-    *d = (struct predial){
-        .all = all, .key = *key, .caller = s->from, .packet = s->id, .connected = -1};
+    *d = (struct predial){.all = all,
+                          .key = *key,
+                          .caller = s->from,
+                          .to = s->to,
+                          .started_ms = now_ms,
+                          .packet = s->id,
+                          .connected = -1};
     if (is_to_alias)
         d->alias = s->to;
     task_init(&d->task, all->worker->loop, run_one);
@@ -212,6 +239,17 @@ static bool is_member(struct worker *w, const struct addr *to)
            pick_has_dialled(w, snapshot_cluster(s, members->tcp[0].clusters[0].cluster), to);
 }
 
+/* Is it routed for any caller of this host? */
+static bool is_routed(const struct worker *w, const struct addr *to)
+{
+    const struct snapshot *s = w->snap ? w->snap->root : NULL;
+    bool is = s && snapshot_address_route(s, to);
+
+    for (size_t i = 0; s && i < s->caller_count && !is; i++)
+        is = snapshot_address_route(s->callers[i].rules, to);
+    return is;
+}
+
 static bool is_relayed(struct worker *w, const struct addr *to)
 {
     struct alias alias;
@@ -243,7 +281,7 @@ static void take_syn(struct predials *all, const struct syn *s)
     }
     if (d)
         finish(d, SYN_PASS);
-    if (s->to.family &&
+    if (s->to.family && !is_routed(all->worker, &s->to) &&
         (is_to_alias || is_member(all->worker, &s->to) || is_relayed(all->worker, &s->to)) &&
         atomic_load_explicit(&all->socket_count, memory_order_relaxed) <
             MIN(LIMIT_PREDIALS, all->worker->proxy->admission.per_worker / 4))
@@ -280,7 +318,7 @@ static void run_queue(struct task *t, unsigned notes)
         take_syn(all, &s);
 }
 
-void predial_init(struct worker *w)
+void predial_init(struct worker *w, predial_failure_fn *on_failure)
 {
     struct predials *all;
 
@@ -288,6 +326,7 @@ void predial_init(struct worker *w)
         return;
     all = w->slots[SLOT_PREDIAL] = MEM_NEW(struct predials);
     all->worker = w;
+    all->on_failure = on_failure;
     (void)pthread_mutex_init(&all->lock, NULL);
     map_init(&all->by_key);
     task_init(&all->task, w->loop, run_queue);

@@ -8,6 +8,7 @@
  * Entries:   the same goes for any address at the port of a ServiceEntry, if entry_port.h agrees.
  * Aliases:   a guarded container is tried in the same way until it has accepted once
  *            (proxy/worker/aliases.h). That connection is closed unused.
+ * Routed:    a call that is served as one to a service's name may go elsewhere, and is let pass.
  * Fallback:  without a queue, or beyond LIMIT_PREDIALS, the caller is accepted first, and reset
  *            if the connection fails. No policy depends on this module.
  * Restart:   only one process can own the queue. A new process retries until the old one has
@@ -23,7 +24,17 @@ int predial_take(struct worker *w, const struct addr *from, const struct addr *t
 /* Closes that socket, if there is one. */
 void predial_discard(struct worker *w, const struct addr *from, const struct addr *to);
 
+/* A connection that has failed, and that the caller will not open. */
+struct predial_failure {
+    struct addr from, to;
+    int error; /* errno */
+    int64_t started_ms;
+};
+
+/* It is called before the caller learns of the failure, while the worker has a snapshot. */
+typedef void predial_failure_fn(struct worker *w, const struct predial_failure *f);
+
 /* Worker events. */
-void predial_init(struct worker *w);
+void predial_init(struct worker *w, predial_failure_fn *on_failure);
 void predial_stop(struct worker *w);
 void predial_done(struct worker *w);

@@ -53,16 +53,21 @@ static struct str skip_blanks(struct str text)
     return text;
 }
 
-struct str http1_find_host(struct str text)
+struct str http1_find_header(struct str text, struct str name)
 {
-    struct str line, name;
+    struct str line, found;
 
     text = skip_blanks(text);
     while (str_cut(&text, '\n', &line) && str_trim(line).n > 0) {
-        if (str_cut(&line, ':', &name) && str_eq_nocase(name, STR("host")))
+        if (str_cut(&line, ':', &found) && str_eq_nocase(found, name))
             return str_trim(line);
     }
     return STR_NONE;
+}
+
+struct str http1_find_host(struct str text)
+{
+    return http1_find_header(text, STR("host"));
 }
 
 bool http1_is_for_proxy(struct str text)

@@ -16,7 +16,8 @@ bool http1_is_unusual(const struct http_head *h);
 
 /* Could two servers disagree on its length? No program needs that, so it is never relayed. */
 bool http1_may_have_two_lengths(struct str text);
-struct str http1_find_host(struct str text); /* or empty */
+struct str http1_find_header(struct str text, struct str name); /* its first value, or empty */
+struct str http1_find_host(struct str text);                    /* or empty */
 /* Is its target a URL or an authority? Its Host then names a site behind the server. */
 bool http1_is_for_proxy(struct str text);
 

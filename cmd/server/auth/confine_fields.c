@@ -379,7 +379,7 @@ static bool may_annotate(struct str key)
                  "weft/compression-types weft/error-content-type weft/intercept-errors "
                  "weft/ignore-path-case weft/jwks-ca-certificates weft/clusters "
                  "weft/before-authorizer weft/background weft/vm-config weft/plugin-config "
-                 "weft/imported-from weft/expected");
+                 "weft/imported-from weft/expected weft/calls-by-address weft/monitors");
 
     return !str_starts(key, STR("weft/")) || str_starts(key, STR("weft/error-page-")) ||
            str_has_word(allowed, key);

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "cmd/server/explain/explain_parts.h"
+#include "cmd/server/explain/explain_address.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
@@ -953,14 +953,34 @@ static bool explain_site(struct explanation *e, struct str name, struct err *err
     return true;
 }
 
+/* The query names an instance by its address. */
+static int explain_instance(struct explanation *e, const struct workload *w, struct addr to,
+                            struct err *err)
+{
+    e->port = to.port;
+    if (explain_load_view(e, STR_NONE, err) || explain_make_request(e, e->query.service, err))
+        return -1;
+    explain_find_rules(e);
+    explain_caller(e, e->rules->default_identity);
+    if (!explain_routed_address(e, &to))
+        explain_direct_address(e, w, &to);
+    return 0;
+}
+
 static int explain(struct explanation *e, struct err *err)
 {
     struct str name = e->query.service;
     const struct local_service *gateway;
+    const struct workload *instance = NULL;
     const struct listener *l;
+    struct addr to;
 
     if (find_caller(e, e->query.caller, err))
         return -1;
+    if (addr_parse(arena_printf(e->a, "%.*s:%.*s", STR_ARG(name), STR_ARG(e->query.port)), &to))
+        instance = explain_find_instance(e, &to);
+    if (instance)
+        return explain_instance(e, instance, to, err);
     if (explain_find_service(e, name, err))
         return err->code == ERR_MISSING && explain_site(e, name, err) ? 0 : -1;
     if (explain_find_port(e, e->query.port, err) || explain_make_request(e, name, err))

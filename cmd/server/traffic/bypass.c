@@ -46,7 +46,7 @@ static bool is_bypass(const struct search *x, const struct history_key *k)
 
     return is_same_party(&k->name.edge.to, &service) &&
            (history_is_by_address(k) || k->name.edge.from.kind == PARTY_ADDRESS) &&
-           (k->open > 0 || k->last_ms >= x->from_ms);
+           (k->open > 0 || k->served_ms >= x->from_ms);
 }
 
 /* An instance is named by its host, with a port if that has several. */

@@ -1,5 +1,6 @@
 #include "cmd/server/traffic/traffic.h"
 
+#include "cmd/server/publish/publish.h"
 #include "cmd/server/session/requests.h"
 #include "cmd/server/state/reply.h"
 #include "cmd/server/traffic/detect/failing.h"
@@ -544,6 +545,21 @@ const struct history *traffic_history(const struct traffic *t)
 
 void traffic_list_unanswered(const struct traffic *t, struct map *out)
 {
-    if (t && t->history)
-        unanswered_list(t->history, out);
+    const struct catalog *all;
+    struct arena a;
+
+    if (!t || !t->history)
+        return;
+    unanswered_list(t->history, out);
+    all = publish_catalog(t->server->publish);
+    arena_init(&a);
+    for (size_t i = 0; out->count > 0 && i < all->service_count; i++) {
+        const struct service *s = all->services[i];
+        const struct party counted = parties_of_service(s);
+        struct history_key *k = map_get(out, party_key(&counted, &a));
+
+        if (k) /* a Service may stand for another */
+            map_put(out, model_service_key(&a, s->ns, s->name), k);
+    }
+    arena_done(&a);
 }

@@ -183,6 +183,9 @@ static void write_details(struct json_writer *w, const struct call_key *k)
         json_uint(w, "port", peer.port);
     json_str_if(w, "route", call_key_text(k, CALL_ROUTE));
     json_flag(w, "tcp", k->flags & CALL_TCP);
+    json_flag(w, "byAddress", k->flags & CALL_BY_ADDRESS);
+    json_flag(w, "isPlain", (k->flags & (CALL_INBOUND | CALL_MUTUAL)) == CALL_INBOUND);
+    json_flag(w, "scrape", k->flags & CALL_SCRAPE);
     json_uint(w, "status", k->status);
     if (k->grpc_status > 0)
         json_int(w, "grpcStatus", k->grpc_status);
@@ -228,7 +231,7 @@ static struct str label_of(struct str labels, struct str start)
     return str_cut(&labels, '"', &value) && !str_eq(value, STR("unknown")) ? value : STR_NONE;
 }
 
-static void write_open(void *arg, struct str labels, uint64_t open)
+static void write_open(void *arg, struct str labels, bool is_by_address, uint64_t open)
 {
     struct json_writer *w = arg;
     struct str caller = label_of(labels, STR(",source_workload=\"")),
@@ -249,6 +252,7 @@ static void write_open(void *arg, struct str labels, uint64_t open)
     json_str(w, "service", service);
     json_str_if(w, "version", label_of(labels, STR(",destination_version=\"")));
     json_bool(w, "tcp", true);
+    json_flag(w, "byAddress", is_by_address);
     json_int(w, "age", 0);
     json_uint(w, "open", open);
     json_end(w);

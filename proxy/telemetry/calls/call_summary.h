@@ -11,6 +11,8 @@
  *   outcome            outcome_code(), if the cause is an outcome
  *   limit              true: the cause is a limit
  *   tcp                true: it counts connections, and has no latency
+ *   byAddress          true: an agent has relayed the calls to the address that was dialled
+ *   isPlain, scrape    true: they have arrived without mutual TLS; they are a monitor's
  *   ageMs, lengthMs    when its period ended, and how long that was
  *   lastAgeMs          when the last of its calls was counted
  *   age                seconds since the middle of the period

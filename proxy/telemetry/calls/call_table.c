@@ -106,7 +106,8 @@ static void put_head(struct call_key *k, const struct record *r)
     k->flags =
         (uint8_t)((r->is_inbound ? CALL_INBOUND : 0) | (r->is_request ? 0 : CALL_TCP) |
                   (r->is_mutual ? CALL_MUTUAL : 0) | (r->has_failed ? CALL_IS_FAILURE : 0) |
-                  (r->flags & RF_UO ? CALL_NO_RETRY : 0) | (r->flags & RF_DI ? CALL_DELAYED : 0));
+                  (r->flags & RF_UO ? CALL_NO_RETRY : 0) | (r->flags & RF_DI ? CALL_DELAYED : 0) |
+                  (r->is_by_address ? CALL_BY_ADDRESS : 0) | (r->is_scrape ? CALL_SCRAPE : 0));
 }
 
 /* What the clients of a gateway ask for in vain is up to them, and would fill the table. */

@@ -33,6 +33,8 @@ enum call_flag {
     CALL_IS_FAILURE = 1 << 3, /* as a record is: it has failed or was refused */
     CALL_NO_RETRY = 1 << 4,   /* a limit allowed no retry */
     CALL_DELAYED = 1 << 5,    /* by a rule */
+    CALL_BY_ADDRESS = 1 << 6,
+    CALL_SCRAPE = 1 << 7,
 };
 
 /* It has no padding, and is compared as bytes up to the end of its texts. */

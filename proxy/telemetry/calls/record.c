@@ -6,6 +6,7 @@
 
 #include "mesh/base/text.h"
 #include "mesh/base/uninitialized.h"
+#include "mesh/schema/by_address.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/wire/grpc_status.h"
 
@@ -165,6 +166,9 @@ static void put_numbers(struct record *r, const struct stream_info *s)
     r->is_direct = c->is_direct;
     r->has_own_tls = s->has_own_tls;
     r->is_gateway = c->kind == LISTENER_GATEWAY;
+    r->is_by_address = stream_info_is_by_address(s);
+    r->is_scrape = is_inbound && s->stream && (c->is_by_address || !c->is_mutual) &&
+                   http_count(&s->stream->in_head, STR(SCRAPE_HEADER)) > 0;
 }
 
 size_t record_fill(struct record *r, size_t room, const struct stream_info *s)
@@ -218,7 +222,7 @@ size_t record_fill_kind(struct record *r, size_t room, const struct stream_info 
     UNINITIALIZED char service[ATTRIBUTE_TEXT_MAX];
 
     put_numbers(r, s);
-    r->endpoint = s->client->original;
+    r->endpoint = s->client->is_routed ? s->client->dialled : s->client->original;
     texts[RECORD_METHOD] = head ? head->method : STR_NONE;
     texts[RECORD_CALLER] = find(&w, ATTRIBUTE_SOURCE_WORKLOAD);
     if (r->is_inbound && r->is_mutual) /* a part of an identity would be judged wrongly */

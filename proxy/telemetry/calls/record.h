@@ -50,6 +50,8 @@ struct record {
     bool is_direct;         /* as in struct connection_info */
     bool is_gateway;
     bool has_own_tls;
+    bool is_by_address;          /* stream_info_is_by_address() */
+    bool is_scrape;              /* inbound, by address or in plaintext: it has SCRAPE_HEADER */
     uint16_t ends[RECORD_TEXTS]; /* where each text ends; it begins where the one before it does */
     char text[RECORD_TEXT_MAX];
 };

@@ -177,6 +177,7 @@ static struct series *series_find(struct metrics *m, enum series_kind kind,
 {
     unsigned shown = g->metrics & metrics_of[kind];
     uint64_t shape = shape_of(info->listener ? info->listener : info->client->listener, g, shown);
+    const bool is_by_address = kind == SERIES_TCP && stream_info_is_by_address(info);
     struct series *s = NULL;
     struct buf key, caller;
 
@@ -190,6 +191,7 @@ static struct series *series_find(struct metrics *m, enum series_kind kind,
         identity = metric_labels(info, kind, g, detail, &key);
         labels = key.n;
         buf_add(&key, (struct str){(const char *)&shape, sizeof(shape)});
+        buf_addc(&key, (char)is_by_address);
         s = map_get(&m->by_labels, buf_str(&key));
         if (s || (labels > LABELS_MAX && detail != DETAIL_STATUS))
             continue;
@@ -201,6 +203,7 @@ static struct series *series_find(struct metrics *m, enum series_kind kind,
             caller_format(info, &caller);
         s = series_new(m, buf_str(&key), labels, buf_str(&caller));
         s->kind = kind;
+        s->is_by_address = is_by_address;
         s->metrics = shown;
         s->shape = shape;
         s->identity = identity;
@@ -230,6 +233,12 @@ static size_t key_slot(const struct metric_key *k)
     return (size_t)((h ^ (h >> 17) ^ (h >> 41)) % METRICS_CACHE);
 }
 
+/* The endpoint of a call by address lasts only as long as the call, so its pointer says nothing. */
+static uint64_t hash_dialled(const struct stream_info *s)
+{
+    return s->endpoint && s->endpoint->service.n ? str_hash(s->endpoint->service) : 0;
+}
+
 /* The values that determine the labels. */
 static struct metric_key key_of(const struct stream_info *s, enum series_kind kind)
 {
@@ -240,7 +249,8 @@ static struct metric_key key_of(const struct stream_info *s, enum series_kind ki
         .cluster = s->cluster,
         .endpoint = s->endpoint,
         .peer = str_hash(peer) + (s->client->labels ? s->client->labels->hash : 0) +
-                (s->upstream_labels_text.n ? str_hash(s->upstream_labels_text) : 0) + s->is_grpc,
+                (s->upstream_labels_text.n ? str_hash(s->upstream_labels_text) : 0) + s->is_grpc +
+                2ull * s->client->is_by_address + hash_dialled(s),
         .code = s->status,
         .flags = outcome_flag(s->outcome) | s->flags,
         .grpc_status = s->grpc_status,
@@ -532,7 +542,7 @@ void metrics_open_connections(struct metrics *const *tables, size_t count, metri
             opened = get(&s->tcp.opened);
             closed = get(&s->tcp.closed);
             if (opened > closed)
-                fn(arg, s->labels, opened - closed);
+                fn(arg, s->labels, s->is_by_address, opened - closed);
         }
         (void)pthread_mutex_unlock(&tables[i]->reading);
     }

@@ -82,6 +82,7 @@ struct series {
      */
     struct str caller;
     enum series_kind kind;
+    bool is_by_address; /* of TCP only; calls by name with the same labels have another series */
     unsigned users;     /* connections that are open: it stays */
     uint64_t seen;      /* its count at the last sweep that found it changed, */
     int64_t changed_ms; /* and when that was */
@@ -157,7 +158,7 @@ size_t metrics_made(struct metrics *const *tables, size_t count);
 typedef void metrics_caller_fn(void *arg, struct str caller, int64_t last_ms);
 void metrics_callers(struct metrics *const *tables, size_t count, metrics_caller_fn *fn, void *arg);
 /* List the series that have open TCP connections. */
-typedef void metrics_open_fn(void *arg, struct str labels, uint64_t open);
+typedef void metrics_open_fn(void *arg, struct str labels, bool is_by_address, uint64_t open);
 void metrics_open_connections(struct metrics *const *tables, size_t count, metrics_open_fn *fn,
                               void *arg);
 /* The sum of the workers' tables at one moment. It is printed in parts, since it may have hundreds

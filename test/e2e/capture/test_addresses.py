@@ -9,7 +9,7 @@ import time
 import conftest
 import pytest
 from conftest import APP
-from fixtures.documents import STRICT
+from fixtures.documents import STRICT, to, virtual_service
 from mesh import PATIENCE, PYTHON, Mesh, wait_until
 
 m = conftest.on_each_backend
@@ -228,3 +228,110 @@ def test_hosts_that_have_reported_nothing_are_named():
         mesh.start_server()
         wait_until("the other one is back", lambda: "here" not in mesh.control.weft("secure", "--check").stdout)
         assert "callers are not known for away: " in secure(mesh, "--check", code=1)
+
+
+SUBSET = """apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata: {name: web}
+spec: {host: web, subsets: [{name: v1, labels: {version: v1}}]}
+"""
+SCRAPE = {"X-Prometheus-Scrape-Timeout-Seconds": "10"}
+
+
+def service(name, port, annotations=None, selector=None):
+    spec = {"ports": [{"port": port}], **({"selector": selector} if selector else {})}
+    metadata = {"name": name, "annotations": annotations or {}}
+    return "---\n" + json.dumps({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}) + "\n"
+
+
+def counted(mesh):
+    """(caller, service, route, status) -> calls"""
+    rows = mesh.api("GET", "/v1/traffic/counts?last=10m&by=caller,service,route,status")[1]["rows"]
+    return {
+        (r["caller"]["name"], r["service"]["name"], r["route"], r["status"]): r["calls"] for r in rows if r["calls"]
+    }
+
+
+def test_each_counts_once_for_its_service():
+    with Mesh() as mesh:
+        mesh.server()
+        box = mesh.host("box").service("shop", 8080, version="v1").service("db", 5433, protocol="tcp")
+        box.app("shop", 8080, APP, NAME="box").app("db", 5433, APP, MODE="banner").join()
+        client, monitor = mesh.host("client").join(), mesh.host("monitor").join()
+        mesh.apply(service("a-shop", 8080, selector={"app": "shop"}))
+        url = f"http://{box.ip4}:8080/"
+        for host in (client, monitor):
+            wait_until(
+                "both are members", lambda: all(f"{box.ip4}:{p}" in host.page("/clusters")[1] for p in (8080, 5433))
+            )
+            host.settle()
+        assert [client.http(at).status for at in (url, url, url + "status/500", "http://a-shop:8080/")] == [
+            200,
+            200,
+            500,
+            200,
+        ]
+        assert monitor.http(url, headers=SCRAPE).status == 200
+        assert "250 hello" in client.tcp(f"{box.ip4}:5433", first=4, send="hello\n", until="250 hello\n")["got"]
+        wanted = {
+            ("client", "shop", "by address", "200"): 2,
+            ("client", "shop", "by address", "500"): 1,
+            ("client", "shop", "default", "200"): 1,
+            ("client", "db", "by address", "tcp"): 1,
+            ("monitor", "shop", "monitoring", "200"): 1,
+        }
+        wait_until("the server has counted them", lambda: sum(counted(mesh).values()) >= 6)
+        assert counted(mesh) == wanted
+        box.apps["shop"].stop()
+        assert client.http(url).is_refused
+        wanted["client", "shop", "by address", "tcp"] = 1
+        wait_until("the refusal counts too", lambda: sum(counted(mesh).values()) >= 7)
+        assert counted(mesh) == wanted
+        labels = {"reporter": "source", "destination_service": "shop.default.svc.cluster.local"}
+        assert client.metric("istio_tcp_connections_opened_total", **labels) == 4
+        assert client.metric("istio_tcp_connections_opened_total", response_flags="UF", **labels) == 1
+        assert "service default/shop on host box" in mesh.control.weft("explain", "client", f"{box.ip4}:8080").stdout
+
+
+def test_a_service_can_have_them_routed():
+    with Mesh() as mesh:
+        mesh.server()
+        hosts = []
+        for version in ("v1", "v2"):
+            host = mesh.host(version).app("web", 8080, APP, NAME=version).app("raw", 8081, APP, NAME=version)
+            host.service("web", 8080, protocol="http", version=version).service("raw", 8081, protocol="tcp")
+            hosts.append(host.join(services="web,raw"))
+        first, second = hosts
+        client, monitor = mesh.host("client").join(), mesh.host("monitor").join()
+
+        def served(host, port, at=second.ip4, **more):
+            return {host.http(f"http://{at}:{port}/", **more).headers.get("x-app") for _ in range(6)}
+
+        mesh.apply(SUBSET + virtual_service("- route:\n" + to("v1")))
+        wait_until("it is called as a member", lambda: "sa/host-" in caller(client.http(f"http://{second.ip4}:8080/")))
+        assert served(client, 8080) == {"v2"}
+        for wrong in ({"weft/calls-by-address": "true"}, {"weft/monitors": "a b"}, {"weft/monitors": "10.0.0.1"}):
+            assert mesh.apply_raw(service("web", 8080, wrong)).returncode == 4
+        routed = {"weft/calls-by-address": "routed", "weft/monitors": "other, monitor"}
+        mesh.apply(service("web", 8080, routed) + service("raw", 8081, routed))
+        assert served(client, 8080) == served(client, 8080, f"[{second.ip6}]") == served(second, 8080) == {"v1"}
+        assert served(client, 8080, headers=SCRAPE) == served(monitor, 8080) == served(monitor, 8081) == {"v2"}
+        assert "subset v1" in mesh.control.weft("explain", "client", f"{second.ip4}:8080").stdout
+        assert second.weft("drain", "raw").returncode == 0
+        assert served(client, 8081) == {"v1"} and served(monitor, 8081) == {"v2"}
+        for app in second.apps.values():
+            app.stop()
+        second.agent.stop()
+        wait_until(
+            "it is no member",
+            lambda: f"{second.ip4}:8080"
+            not in client.page("/clusters")[1].partition("MembersCluster")[2].partition("]}")[0],
+        )
+        assert served(client, 8080) == served(client, 8081) == {"v1"} and served(monitor, 8080) == {None}
+        mesh.server_process.stop()
+        client.agent.stop()
+        client.start_agent()
+        assert served(client, 8080) == served(client, 8081) == {"v1"}
+        mesh.start_server()
+        mesh.delete("Service", "web")
+        assert served(client, 8080) == {None} and served(client, 8080, first.ip4) == {"v1"}

@@ -161,10 +161,21 @@ bool history_is_by_address(const struct history_key *k)
     return is_address_route(k->name.route);
 }
 
+static unsigned seen_of(const struct history *h, struct str pair)
+{
+    return (unsigned)(uintptr_t)map_get(&h->reported, pair);
+}
+
 static void note_source(struct history *h, const struct history_key *k)
 {
+    unsigned bits = 0;
+
     if (!k->name.is_destination)
-        map_put(&h->reported, pair_of(k), h);
+        bits = SEEN_SOURCE | (k->name.is_tcp ? 0 : SEEN_SOURCE_REQUESTS);
+    else if (!k->name.is_tcp && history_is_by_address(k))
+        bits = str_eq(k->name.route, STR(HISTORY_SCRAPE)) ? SEEN_SCRAPES : SEEN_ADDRESS_REQUESTS;
+    if (bits)
+        map_put(&h->reported, pair_of(k), (void *)(uintptr_t)(bits | seen_of(h, pair_of(k))));
 }
 
 /* A key that cannot be parsed is never used, and the next sweep removes it. */
@@ -188,8 +199,11 @@ static void drop_details(struct call_name *n, size_t key_count)
         n->edge.to.name = STR("other");
         n->instance = STR_NONE;
     }
-    if (key_count >= DETAILED_KEYS)
-        n->host = n->instance = n->route = STR_NONE;
+    if (key_count < DETAILED_KEYS)
+        return;
+    n->host = n->instance = STR_NONE;
+    if (!is_address_route(n->route))
+        n->route = STR_NONE;
 }
 
 struct history_key *history_key(struct history *h, const struct call_name *name)
@@ -241,20 +255,22 @@ static bool is_clients_fault(const struct history_key *k)
 
 bool history_is_repeat(const struct history *h, const struct history_key *k)
 {
-    return k->name.is_destination && map_get(&h->reported, pair_of(k));
+    if (!k->name.is_destination || (!k->name.is_tcp && history_is_by_address(k)))
+        return false;
+    return seen_of(h, pair_of(k)) & (k->name.is_tcp ? SEEN_SOURCE : SEEN_SOURCE_REQUESTS);
 }
 
-bool history_is_reported(const struct history *h, const struct party *from, const struct party *to)
+unsigned history_seen(const struct history *h, const struct party *from, const struct party *to)
 {
     struct buf pair;
-    bool is_reported;
+    unsigned bits;
 
     buf_init(&pair, SIZE_MAX);
     put_party(&pair, from);
     history_party_text(to, &pair);
-    is_reported = map_get(&h->reported, buf_str(&pair)) != NULL;
+    bits = seen_of(h, buf_str(&pair));
     buf_done(&pair);
-    return is_reported;
+    return bits;
 }
 
 /* ---- reading ---- */

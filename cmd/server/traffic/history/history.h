@@ -3,7 +3,8 @@
  * Both ends of a call report it. The caller's report is the one that is counted. The report of the
  * destination counts only if no agent of that caller reports the service; otherwise it adds what
  * the caller cannot know: that a policy has refused the call, or that a connection found no
- * application.
+ * application. Requests by address are the exception: the caller's agent relays them unread, so the
+ * destination's report is counted, and the caller adds the connections that never arrived.
  *
  * Ownership: texts are copied. A key is valid until the next history_age().
  * Limits:    at HISTORY_BYTES of counts, steps are lengthened sooner, and finally the oldest are
@@ -30,7 +31,7 @@
 
 /* The routes of calls to an instance's address, to which no rule applies. */
 #define HISTORY_BY_ADDRESS "by address"
-#define HISTORY_SCRAPE     "scrape" /* SCRAPE_HEADER of mesh/schema/by_address.h */
+#define HISTORY_SCRAPE     "monitoring" /* a monitor's: mesh/schema/by_address.h */
 
 enum dimension {
     BY_CALLER,
@@ -78,7 +79,7 @@ struct history_gap {
 
 struct history {
     struct count_keys keys;
-    struct map reported;        /* the callers and services that have a key of the source */
+    struct map reported;        /* a caller and a service -> bits of enum history_seen */
     struct history_step *steps; /* in the order of time; only those with calls */
     size_t step_count;
     size_t bytes_max;
@@ -112,8 +113,15 @@ bool history_has_outcome(const struct history_key *k, enum outcome o);
 void history_party_text(const struct party *p, struct buf *out);
 /* True if the key is the destination's duplicate of calls that the caller's agent reports. */
 bool history_is_repeat(const struct history *h, const struct history_key *k);
-/* Has the caller's agent reported such calls? */
-bool history_is_reported(const struct history *h, const struct party *from, const struct party *to);
+enum history_seen {
+    SEEN_SOURCE = 1 << 0,           /* the caller's agent has reported calls */
+    SEEN_SOURCE_REQUESTS = 1 << 1,  /* and requests among them */
+    SEEN_ADDRESS_REQUESTS = 1 << 2, /* the destination has reported requests by address */
+    SEEN_SCRAPES = 1 << 3,          /* or those of a monitor */
+};
+
+/* Return the bits for the calls from one party to another. */
+unsigned history_seen(const struct history *h, const struct party *from, const struct party *to);
 bool history_has_gap(const struct history *h, int64_t from_ms, int64_t to_ms);
 /* Sum the keys that `is_wanted` accepts, over the steps that overlap a time, without repeats. */
 typedef bool history_key_fn(const struct history_key *k, const void *arg);

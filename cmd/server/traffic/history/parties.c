@@ -3,6 +3,7 @@
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/metric_text.h"
 #include "mesh/catalog/expectations.h"
+#include "mesh/schema/by_address.h"
 #include "mesh/schema/expected_traffic.h"
 #include "proxy/telemetry/metrics/metric_labels.h"
 #include "proxy/wire/http.h"
@@ -74,6 +75,19 @@ void parties_done(struct parties *p)
 static struct party party_of_service(const struct service *s)
 {
     return (struct party){s->is_external ? PARTY_EXTERNAL : PARTY_SERVICE, s->ns, s->name};
+}
+
+struct party parties_of_service(const struct service *s)
+{
+    const struct workload *first = s->workload_count > 0 ? s->workloads[0] : NULL;
+
+    for (size_t i = 0; i < s->workload_count; i++) {
+        if (s->workloads[i]->host_id.n == 0 ||
+            !str_eq(s->workloads[i]->name, s->workloads[0]->name))
+            return party_of_service(s);
+    }
+    return first && !s->since_s ? (struct party){PARTY_SERVICE, first->ns, first->name}
+                                : party_of_service(s);
 }
 
 /* Return the caller on a host. A host with one service calls as that service. With several, the
@@ -151,26 +165,72 @@ static struct str version_of(const struct registry_workload *w)
     return STR_NONE;
 }
 
-/* A connection that was refused at once has only the address that it was made to. */
-static bool find_by_port(const struct parties *p, const struct registry_host *h, struct str address,
-                         struct edge_name *out)
+static const struct registry_host *host_at(const struct parties *p, struct str address)
+{
+    const struct registry_host *h = map_get(&p->hosts, address);
+
+    return h ? h : map_get(&p->instances, address);
+}
+
+static bool has_port(const struct registry_workload *w, uint64_t port)
+{
+    for (size_t i = 0; i < w->port_count; i++) {
+        if (w->ports[i].port == port)
+            return true;
+    }
+    return false;
+}
+
+/* Return the instance at a port of a host, or NULL. Of several names for the port, the first that
+ * serves counts, so that both ends of a call agree. `h` may be NULL. */
+static const struct registry_workload *find_by_port(const struct parties *p,
+                                                    const struct registry_host *h, uint64_t port)
+{
+    size_t count = 0;
+    const struct registry_workload *w =
+        h ? registry_workloads_of(p->server->registry, h->id, &count) : NULL;
+    const struct registry_workload *best = NULL;
+
+    for (size_t i = 0; i < count; i++) {
+        if (has_port(&w[i], port) && (!best || (best->withdrawn.n && !w[i].withdrawn.n)))
+            best = &w[i];
+    }
+    return best;
+}
+
+/* Return the instance that a caller's agent has connected to, or NULL. */
+static const struct registry_workload *find_dialled(const struct parties *p, const struct node *row)
+{
+    uint64_t port;
+
+    if (!str_uint(node_text(row, "port"), 1, UINT16_MAX, &port))
+        return NULL;
+    return find_by_port(p, host_at(p, node_text(row, "endpoint")), port);
+}
+
+/* Return the name that counts for calls by address to this service's port on a host. */
+static struct party name_port(const struct parties *p, const struct registry_host *h,
+                              struct party service)
 {
     size_t count;
     const struct registry_workload *w = registry_workloads_of(p->server->registry, h->id, &count);
-    struct addr to;
 
-    if (!addr_parse(address, &to))
-        return false;
     for (size_t i = 0; i < count; i++) {
-        for (size_t k = 0; k < w[i].port_count; k++) {
-            if (w[i].ports[k].port != to.port)
-                continue;
-            out->to = parties_of_workload(&w[i]);
-            out->version = version_of(&w[i]);
-            return true;
-        }
+        const struct party own = parties_of_workload(&w[i]);
+        const struct registry_workload *first = is_same_party(&own, &service) && w[i].port_count > 0
+                                                    ? find_by_port(p, h, w[i].ports[0].port)
+                                                    : NULL;
+
+        if (first)
+            return parties_of_workload(first);
     }
-    return false;
+    return service;
+}
+
+static void name_instance(const struct registry_workload *w, struct edge_name *out)
+{
+    out->to = parties_of_workload(w);
+    out->version = version_of(w);
 }
 
 static void index_imported(struct parties *p)
@@ -220,7 +280,7 @@ static struct party caller_of_destination(const struct parties *p, const struct 
     if (h && (name.n == 0 || str_eq(there.name, name)))
         return there;
     for (const struct namesake *n = best; n; n = n->next) {
-        if (history_is_reported(p->history, &n->party, to))
+        if (history_seen(p->history, &n->party, to) & SEEN_SOURCE)
             return n->party;
         best = str_eq(n->party.ns, to->ns) ? n : best;
     }
@@ -234,22 +294,57 @@ static struct party caller_of_destination(const struct parties *p, const struct 
                                                  : there;
 }
 
+/* A connection that was refused at once has only the address that it was made to. */
+static bool name_own_service(struct parties *p, const struct registry_host *h,
+                             const struct node *row, struct edge_name *out)
+{
+    const struct str called = node_text(row, "service");
+    const struct service *s = find_service(p, called, STR_NONE);
+    const struct registry_workload *w = NULL;
+    struct addr at;
+
+    if (s)
+        out->to = parties_of_service(s);
+    else if (addr_parse(called, &at))
+        w = find_by_port(p, h, at.port);
+    if (w)
+        name_instance(w, out);
+    else if (s && node_is_true(row, "byAddress"))
+        out->to = name_port(p, h, out->to);
+    return s || w;
+}
+
+bool parties_is_by_address(struct parties *p, const struct node *row)
+{
+    struct addr at;
+
+    return str_eq(node_text(row, "reporter"), STR("source")) && node_is_true(row, "tcp") &&
+           (node_is_true(row, "byAddress")
+                ? find_service(p, node_text(row, "service"), STR_NONE) || find_dialled(p, row)
+                : addr_parse(node_text(row, "service"), &at) && find_dialled(p, row));
+}
+
+bool parties_is_monitor(struct parties *p, const struct edge_name *edge, struct str host)
+{
+    const struct service *s = find_service(p, edge->to.name, edge->to.ns);
+
+    return s && by_address_is_monitor(s->monitors, edge->from.name, edge->from.ns, host);
+}
+
 bool parties_of_row(struct parties *p, const struct node *row, struct edge_name *out)
 {
     struct party *from = &out->from, *to = &out->to;
     const struct registry_host *h =
         registry_host_named(p->server->registry, node_text(row, "host"));
     struct str called = node_text(row, "service"), foreign = node_text(row, "foreign");
+    const struct registry_workload *dialled;
     const struct service *s;
 
     if (!h)
         return false;
     out->version = node_text(row, "version");
     if (!str_eq(node_text(row, "reporter"), STR("source"))) {
-        s = find_service(p, called, STR_NONE);
-        if (s)
-            *to = party_of_service(s);
-        else if (!find_by_port(p, h, called, out))
+        if (!name_own_service(p, h, row, out))
             return false;
         *from = foreign.n ? foreign_caller(p, foreign) : caller_of_destination(p, row, to);
         /* Open connections have no address. One with an unknown name is not from outside. */
@@ -258,21 +353,17 @@ bool parties_of_row(struct parties *p, const struct node *row, struct edge_name 
     }
     *from = caller_at(p, h, node_text(row, "caller"));
     s = find_service(p, called, from->ns);
-    if (s)
-        *to = party_of_service(s);
+    dialled = parties_is_by_address(p, row) ? find_dialled(p, row) : NULL;
+    if (dialled)
+        name_instance(dialled, out);
+    else if (s)
+        *to = parties_of_service(s);
     else /* a gateway's clients can request any name, so the name is not recorded */
         *to = (struct party){PARTY_UNKNOWN, STR_NONE,
                              from->kind == PARTY_GATEWAY || called.n == 0
                                  ? STR(PARTY_NO_SERVICE)
                                  : name_destination(p, called)};
     return true;
-}
-
-static const struct registry_host *host_at(const struct parties *p, struct str address)
-{
-    const struct registry_host *h = map_get(&p->hosts, address);
-
-    return h ? h : map_get(&p->instances, address);
 }
 
 static size_t count_instances(const struct parties *p, const struct registry_host *h,

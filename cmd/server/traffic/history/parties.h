@@ -19,6 +19,7 @@ struct parties {
 };
 
 struct registry_workload;
+struct service;
 struct party parties_of_workload(const struct registry_workload *w);
 
 void parties_init(struct parties *p, const struct server_state *s, const struct history *history);
@@ -26,6 +27,13 @@ void parties_done(struct parties *p);
 /* `row` is one of proxy/telemetry/calls/call_summary.h, with "host". Returns false if it is
  * about no service, as a connection to an unused port is. */
 bool parties_of_row(struct parties *p, const struct node *row, struct edge_name *out);
+/* Has the caller's agent relayed the calls of this row to the address of an instance? */
+bool parties_is_by_address(struct parties *p, const struct node *row);
+/* Does the destination's Service list the caller, which is on this host, as a monitor? */
+bool parties_is_monitor(struct parties *p, const struct edge_name *edge, struct str host);
+/* Return the party for which the calls of a service count. A Service that only selects instances of
+ * one registered service stands for that one. */
+struct party parties_of_service(const struct service *s);
 /* Name the host of the caller, if it is a member, and the instance of `service` that was called: by
  * its host, with the port if that has several, or else by its address. */
 void parties_hosts_of_row(struct parties *p, const struct node *row, const struct party *service,

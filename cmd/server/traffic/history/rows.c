@@ -25,6 +25,25 @@ static struct str status_of(struct parties *p, const struct node *row)
     return grpc.n ? arena_printf(&p->arena, "grpc-%.*s", STR_ARG(grpc)) : node_text(row, "status");
 }
 
+/* A member's call in plaintext is by address if the member's agent has not seen it. */
+static bool is_by_address(struct parties *p, const struct node *row, const struct call_name *n)
+{
+    if (!n->is_destination)
+        return parties_is_by_address(p, row);
+    return node_is_true(row, "byAddress") ||
+           (node_is_true(row, "isPlain") && n->edge.from.kind != PARTY_ADDRESS &&
+            !(history_seen(p->history, &n->edge.from, &n->edge.to) &
+              (n->is_tcp ? SEEN_SOURCE : SEEN_SOURCE_REQUESTS)));
+}
+
+/* The connections of a caller that has sent nothing but scrapes are for scrapes too. */
+static bool is_monitoring(struct parties *p, const struct node *row, const struct call_name *n)
+{
+    return node_is_true(row, "scrape") || parties_is_monitor(p, &n->edge, n->host) ||
+           (n->is_tcp && (history_seen(p->history, &n->edge.from, &n->edge.to) &
+                          (SEEN_SCRAPES | SEEN_ADDRESS_REQUESTS)) == SEEN_SCRAPES);
+}
+
 static struct call_name name_of(struct parties *p, const struct node *row, struct edge_name edge)
 {
     struct call_name name = {.edge = edge,
@@ -37,6 +56,10 @@ static struct call_name name_of(struct parties *p, const struct node *row, struc
                              .is_limit = node_is_true(row, "limit")};
 
     parties_hosts_of_row(p, row, &edge.to, &name.host, &name.instance);
+    if (is_by_address(p, row, &name))
+        name.route = is_monitoring(p, row, &name) ? STR(HISTORY_SCRAPE) : STR(HISTORY_BY_ADDRESS);
+    else if (node_is_true(row, "scrape") && edge.from.kind == PARTY_ADDRESS)
+        name.route = STR(HISTORY_SCRAPE);
     return name;
 }
 
@@ -87,20 +110,47 @@ static void add_to_history(struct round *r, struct parties *p, const struct node
     r->oldest_ms = MIN(r->oldest_ms, last_ms);
 }
 
-static void add_rows(struct round *r, struct parties *p, const struct node *rows,
-                     struct str reporter)
+/* Rows are added in this order. Those of sources distinguish callers with the same name, and those
+ * of destinations show what the connections by address have carried. */
+enum pass { PASS_SOURCES, PASS_DESTINATIONS, PASS_RELAYED, PASSES };
+
+static enum pass pass_of(struct parties *p, const struct node *row)
+{
+    const struct str reporter = node_text(row, "reporter");
+
+    if (str_eq(reporter, STR("source")))
+        return parties_is_by_address(p, row) ? PASS_RELAYED : PASS_SOURCES;
+    return str_eq(reporter, STR("destination")) ? PASS_DESTINATIONS : PASSES;
+}
+
+/* Has the destination counted the requests that these connections have carried? */
+static bool is_counted_as_requests(const struct history *h, const struct node *row,
+                                   const struct edge_name *edge)
+{
+    static const enum outcome unarrived[] = {OUTCOME_CONNECT_FAILED, OUTCOME_CONNECT_TIMEOUT,
+                                             OUTCOME_UPSTREAM_TLS};
+
+    for (size_t i = 0; i < COUNT(unarrived); i++) {
+        if (str_eq(node_text(row, "outcome"), str_from(outcome_code(unarrived[i]))))
+            return false;
+    }
+    return !node_get(row, STR("open")) &&
+           (history_seen(h, &edge->from, &edge->to) & (SEEN_ADDRESS_REQUESTS | SEEN_SCRAPES));
+}
+
+static void add_rows(struct round *r, struct parties *p, const struct node *rows, enum pass pass)
 {
     for (const struct node *row = rows->first; row; row = row->next) {
         struct edge_name name = {0};
 
-        if (!str_eq(node_text(row, "reporter"), reporter) || !parties_of_row(p, row, &name))
+        if (pass_of(p, row) != pass || !parties_of_row(p, row, &name) ||
+            (pass == PASS_RELAYED && is_counted_as_requests(r->history, row, &name)))
             continue;
         r->is_estimated = r->is_estimated || node_is_true(row, "estimated");
         add_to_history(r, p, row, name);
     }
 }
 
-/* Rows from sources are added first, since they distinguish callers with the same name. */
 void rows_add(struct round *r, const struct node *rows)
 {
     struct parties parties = {0};
@@ -109,8 +159,8 @@ void rows_add(struct round *r, const struct node *rows)
     if (!rows || !rows->first)
         return;
     parties_init(&parties, r->server, r->history);
-    add_rows(r, &parties, rows, STR("source"));
-    add_rows(r, &parties, rows, STR("destination"));
+    for (enum pass pass = 0; pass < PASSES; pass++)
+        add_rows(r, &parties, rows, pass);
     parties_done(&parties);
     for (const struct node *row = rows->first; row; row = row->next) {
         if (node_get(row, STR("gapFromMs")))

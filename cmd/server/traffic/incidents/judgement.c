@@ -43,26 +43,28 @@ static bool may_be_restart(const struct run *r, const struct traffic_finding *f)
 }
 
 /* If the calls of a key are TCP connections between two instances of one service, as for
- * replication, return the instance that was called. Otherwise NULL. A caller on the instance's own
- * host is another program, which only shares its identity. */
+ * replication, or are a monitor's, return the instance that was called. Otherwise NULL. A caller on
+ * the instance's own host is another program, which only shares its identity. */
 static const struct roster_instance *find_peer(const struct run *r, const struct call_name *name)
 {
     const struct roster *roster = r->judgement->roster;
-    const struct roster_host *h = name->is_tcp ? roster_host_of(roster, name->instance) : NULL;
+    const bool is_monitor = str_eq(name->route, STR(HISTORY_SCRAPE));
+    const struct roster_host *h =
+        name->is_tcp || is_monitor ? roster_host_of(roster, name->instance) : NULL;
 
-    if (!h || str_eq(h->name, name->host))
+    if (!h || (!is_monitor && str_eq(h->name, name->host)))
         return NULL;
     for (const struct roster_instance *one = h->instances; one; one = one->next) {
-        if (is_same_party(&one->service, &name->edge.from) &&
+        if ((is_monitor || is_same_party(&one->service, &name->edge.from)) &&
             (name->edge.to.kind == PARTY_UNKNOWN || is_same_party(&one->service, &name->edge.to)))
             return one;
     }
     return NULL;
 }
 
-/* If a finding concerns only a service's connections to its own instances, reduce it to a warning
- * that cannot be a cause. Returns false if it should be dropped, because those instances are out of
- * service. */
+/* If a finding concerns only a service's connections to its own instances, or its monitors,
+ * reduce it to a warning that cannot be a cause. Returns false if it should be dropped, because
+ * those instances are out of service. */
 static bool weigh_peers(const struct run *r, struct traffic_finding *f)
 {
     bool is_in_service = false;

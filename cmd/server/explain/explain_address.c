@@ -1,0 +1,64 @@
+#include "cmd/server/explain/explain_address.h"
+
+#include "mesh/snapshot/member_table.h"
+
+bool explain_routed_address(struct explanation *e, const struct addr *to)
+{
+    const struct address_route *r = snapshot_address_route(e->rules, to);
+    const struct listener *l;
+    struct err ignored; /* it is then explained as a direct call */
+    struct str key;
+
+    if (!r)
+        return false;
+    key = arena_str(e->a, r->service);
+    e->port = r->to.port;
+    if (explain_load_view(e, key, &ignored))
+        return false;
+    explain_find_rules(e);
+    e->to = map_get(&e->view->catalog.by_service, key);
+    l = e->to ? explain_find_listener(e) : NULL;
+    if (l)
+        explain_outbound(e, l);
+    return e->to != NULL;
+}
+
+static bool has_address(const struct workload *w, const struct addr *at)
+{
+    bool has = addr_same_ip(&w->address, at);
+
+    for (size_t i = 0; i < w->other_address_count; i++)
+        has |= addr_same_ip(&w->other_addresses[i], at);
+    return has && w->host_id.n > 0 && w->registered_port == at->port;
+}
+
+const struct workload *explain_find_instance(const struct explanation *e, const struct addr *at)
+{
+    for (size_t i = 0; i < e->all->service_count; i++) {
+        const struct service *s = e->all->services[i];
+
+        for (size_t k = 0; k < s->workload_count; k++) {
+            if (str_eq(s->workloads[k]->name, s->name) && has_address(s->workloads[k], at))
+                return s->workloads[k];
+        }
+    }
+    return NULL;
+}
+
+void explain_direct_address(struct explanation *e, const struct workload *w, const struct addr *to)
+{
+    const struct registry_host *h = registry_host(e->server->registry, w->host_id);
+    const struct listener *members = snapshot_members(e->rules);
+    struct member_address member;
+    char text[ADDR_TEXT_MAX];
+
+    e->identity = members ? snapshot_caller_identity(e->rules, members) : STR_NONE;
+    e->is_by_address = true;
+    explain_add_step(e, STEP_ADDRESS,
+                     arena_printf(e->a, "%s, service %.*s/%.*s on host %.*s", addr_format(to, text),
+                                  STR_ARG(w->ns), STR_ARG(w->name), STR_ARG(w->host)));
+    explain_add_step(e, STEP_ROUTE, STR("to that instance; the service's routes do not apply"));
+    if (h)
+        explain_call(e, h, &(struct endpoint){.addr = *to},
+                     members && member_table_find(e->view->catalog.members, to, &member));
+}

@@ -1,0 +1,15 @@
+/* Finds the addresses of a service's instances at which calls are served as calls to its name
+ * (mesh/schema/by_address.h).
+ *
+ * Only the port that a host has registered counts, so a Service cannot take the calls of other
+ * programs. An instance that is drained or away keeps its addresses, because callers still dial
+ * them.
+ *
+ * Threads:   pure, any.
+ */
+#pragma once
+
+#include "mesh/schema/model.h"
+
+/* Fill `s->routed`, once the service has its workloads. */
+void routed_find_addresses(struct service *s, struct arena *a);

@@ -1,0 +1,48 @@
+/* The addresses at which a Service takes the calls of its instances. */
+#include "test/test.h"
+
+#include "mesh/catalog/routed.h"
+#include "mesh/schema/role.h"
+
+TEST(only_the_registered_port_of_a_hosts_instance_is_routed)
+{
+    static const struct {
+        const char *host, *withdrawn, *role;
+        uint16_t registered, port; /* of the service that gets the calls; 0: none does */
+    } rows[] = {
+        {"h", NULL, NULL, 8080, 80},
+        {"h", WITHDRAWN_DRAINED, NULL, 8080, 80},
+        {"h", NULL, NULL, 9000, 0},  /* the Service names only other ports of its host */
+        {NULL, NULL, NULL, 8080, 0}, /* a WorkloadEntry can have any address */
+        {"h", NULL, ROLE_SHARED, 8080, 80},
+        {"h", WITHDRAWN_UNHEALTHY, ROLE_SHARED, 8080, 0},
+        {"h", WITHDRAWN_UNHEALTHY, ROLE_EXCLUSIVE, 8080, 80},
+    };
+    struct service_port ports[] = {{.number = 22, .target_port = 22},
+                                   {.number = 80, .target_port = 8080}};
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct label role = {STR(ROLE_LABEL), str_from(rows[i].role)};
+        struct workload w = {.host_id = str_from(rows[i].host),
+                             .address = {.family = 4, .ip = {10, 0, 0, 1}},
+                             .ports = ports,
+                             .port_count = COUNT(ports),
+                             .labels = {&role, rows[i].role != NULL},
+                             .registered_port = rows[i].registered,
+                             .withdrawn = str_from(rows[i].withdrawn)},
+                        *all = &w;
+        struct service s = {.routes_by_address = true,
+                            .ports = ports,
+                            .port_count = COUNT(ports),
+                            .workloads = &all,
+                            .workload_count = 1};
+        struct arena a;
+
+        arena_init(&a);
+        routed_find_addresses(&s, &a);
+        assert_int_equal(s.routed_count, rows[i].port != 0);
+        assert_int_equal(s.routed[0].port, rows[i].port);
+        assert_int_equal(s.routed[0].at.port, rows[i].port ? rows[i].registered : 0);
+        arena_done(&a);
+    }
+}
