@@ -978,7 +978,7 @@ static int explain(struct explanation *e, struct err *err)
     if (find_caller(e, e->query.caller, err))
         return -1;
     if (addr_parse(arena_printf(e->a, "%.*s:%.*s", STR_ARG(name), STR_ARG(e->query.port)), &to))
-        instance = explain_find_instance(e, &to);
+        instance = explain_find_instance(e->all, &to);
     if (instance)
         return explain_instance(e, instance, to, err);
     if (explain_find_service(e, name, err))

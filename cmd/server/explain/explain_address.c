@@ -18,6 +18,10 @@ bool explain_routed_address(struct explanation *e, const struct addr *to)
     explain_find_rules(e);
     e->to = map_get(&e->view->catalog.by_service, key);
     l = e->to ? explain_find_listener(e) : NULL;
+    if (l && l->protocol == APP_HTTP && e->is_connection) { /* it was relayed unread so far */
+        e->is_connection = false;
+        e->stream.in_head.path = STR("/");
+    }
     if (l)
         explain_outbound(e, l);
     return e->to != NULL;
@@ -32,10 +36,10 @@ static bool has_address(const struct workload *w, const struct addr *at)
     return has && w->host_id.n > 0 && w->registered_port == at->port;
 }
 
-const struct workload *explain_find_instance(const struct explanation *e, const struct addr *at)
+const struct workload *explain_find_instance(const struct catalog *c, const struct addr *at)
 {
-    for (size_t i = 0; i < e->all->service_count; i++) {
-        const struct service *s = e->all->services[i];
+    for (size_t i = 0; i < c->service_count; i++) {
+        const struct service *s = c->services[i];
 
         for (size_t k = 0; k < s->workload_count; k++) {
             if (str_eq(s->workloads[k]->name, s->name) && has_address(s->workloads[k], at))

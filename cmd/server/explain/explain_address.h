@@ -1,4 +1,4 @@
-/* Explains calls to the address of an instance. Only the files explain*.c use it. */
+/* Explains calls to the address of an instance. It is private to this folder. */
 #pragma once
 
 #include "cmd/server/explain/explain_parts.h"
@@ -7,6 +7,6 @@
  * return true. The view, the rules and the request must be set. */
 bool explain_routed_address(struct explanation *e, const struct addr *to);
 /* Return the registered workload with this address and port, or NULL. */
-const struct workload *explain_find_instance(const struct explanation *e, const struct addr *at);
+const struct workload *explain_find_instance(const struct catalog *c, const struct addr *at);
 /* Follow a call that goes to the instance that was dialled. */
 void explain_direct_address(struct explanation *e, const struct workload *w, const struct addr *to);

@@ -313,6 +313,9 @@ def test_a_service_can_have_them_routed():
         for wrong in ({"weft/calls-by-address": "true"}, {"weft/monitors": "a b"}, {"weft/monitors": "10.0.0.1"}):
             assert mesh.apply_raw(service("web", 8080, wrong)).returncode == 4
         routed = {"weft/calls-by-address": "routed", "weft/monitors": "other, monitor"}
+        (mesh.control.dir / "routed.yaml").write_text(service("web", 8080, routed))
+        preview = mesh.control.weft("apply", "--dry-run", "-f", "routed.yaml").stdout
+        assert "subset v1" in preview and "refused" not in preview, preview
         mesh.apply(service("web", 8080, routed) + service("raw", 8081, routed))
         assert served(client, 8080) == served(client, 8080, f"[{second.ip6}]") == served(second, 8080) == {"v1"}
         assert served(client, 8080, headers=SCRAPE) == served(monitor, 8080) == served(monitor, 8081) == {"v2"}

@@ -147,6 +147,33 @@ def test_a_published_port_can_be_a_service(m):
         assert reported["app"] == "shop" and any(k.lower() == "x-request-id" for k, _ in reported["headers"]), reported
 
 
+ROUTED = """---
+apiVersion: v1
+kind: Service
+metadata: {name: NAME, annotations: {weft/calls-by-address: routed}}
+spec: {ports: [{port: 8080}]}
+---
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: NAME}
+spec: {hosts: [NAME], http: [{route: [{destination: {host: NAME}}], headers: {response: {set: {x-route: NAME}}}}]}
+"""
+
+
+@pytest.mark.sequential
+def test_calls_by_address_of_containers_and_to_them_can_be_routed(m):
+    places = {"web": m["web"].ip4, "shop": m["box"].ip4}
+    m.apply("".join(ROUTED.replace("NAME", name) for name in places))
+    try:
+        calls = [(caller, name) for caller in ("web", "box", "inner") for name in places]
+        if m.capture != "nftables":  # this call does not reach the agent then
+            calls.remove(("inner", "shop"))
+        routes = {call: m[call[0]].http(f"http://{places[call[1]]}:8080/").headers.get("x-route") for call in calls}
+        assert routes == {call: call[1] for call in calls}
+    finally:
+        m.clear()
+
+
 def test_a_long_transfer(m):
     done = m["inner"].curl("-o", "/dev/null", "-w", "%{http_code} %{size_download}", "http://web:8080/bytes/50000000")
     assert done.stdout == "200 50000000", done
