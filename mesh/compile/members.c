@@ -162,9 +162,13 @@ static void add_routes(struct compiler *b, struct listener *l)
             continue;
         key = arena_str(&l->part.arena, s->key);
         for (size_t k = 0; k < s->routed_count; k++) {
+            struct address_route one;
+
+            if (!find_route(b, s, &s->routed[k], &one))
+                continue;
+            one.service = key;
             all = compile_room(&b->tmp, all, count, &cap, sizeof(*all));
-            if (find_route(b, s, &s->routed[k], &all[count]))
-                all[count++].service = key;
+            NEXT_SLOT(all, count, cap) = one;
         }
     }
     if (count > 0)

@@ -49,6 +49,16 @@ const struct workload *explain_find_instance(const struct catalog *c, const stru
     return NULL;
 }
 
+void explain_add_dialled(struct explanation *e, const struct addr *to)
+{
+    const struct workload *w = explain_find_instance(e->all, to);
+
+    explain_add_step(e, STEP_ROUTE,
+                     w ? arena_printf(e->a, "to %.*s.%.*s at the address that the client dials",
+                                      STR_ARG(w->name), STR_ARG(w->ns))
+                       : STR("to the address that the client dials"));
+}
+
 void explain_direct_address(struct explanation *e, const struct workload *w, const struct addr *to)
 {
     const struct registry_host *h = registry_host(e->server->registry, w->host_id);
@@ -61,7 +71,7 @@ void explain_direct_address(struct explanation *e, const struct workload *w, con
     explain_add_step(e, STEP_ADDRESS,
                      arena_printf(e->a, "%s, service %.*s/%.*s on host %.*s", addr_format(to, text),
                                   STR_ARG(w->ns), STR_ARG(w->name), STR_ARG(w->host)));
-    explain_add_step(e, STEP_ROUTE, STR("to that instance; the service's routes do not apply"));
+    explain_add_dialled(e, to);
     if (h)
         explain_call(e, h, &(struct endpoint){.addr = *to},
                      members && member_table_find(e->view->catalog.members, to, &member));

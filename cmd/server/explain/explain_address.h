@@ -8,5 +8,7 @@
 bool explain_routed_address(struct explanation *e, const struct addr *to);
 /* Return the registered workload with this address and port, or NULL. */
 const struct workload *explain_find_instance(const struct catalog *c, const struct addr *at);
+/* Add the route of a call that goes to the address that was dialled. */
+void explain_add_dialled(struct explanation *e, const struct addr *to);
 /* Follow a call that goes to the instance that was dialled. */
 void explain_direct_address(struct explanation *e, const struct workload *w, const struct addr *to);
