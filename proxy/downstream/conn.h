@@ -89,6 +89,8 @@ struct conn {
     uint64_t share_keys[2]; /* where it counts (shares.c); 0: nowhere */
     int64_t started_ms, started_wall_ms;
     int64_t ends_ms; /* unless the rules admit it again; 0: they do */
+    int64_t
+        reroutes_ms; /* when its service routes calls by address: see conn_admit.c; 0: not set */
 };
 
 /* Takes the descriptor; worker->load was raised for it. NULL: the worker stops. */

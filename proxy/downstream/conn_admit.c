@@ -14,6 +14,8 @@
  * its service; other requests get 40 s. If exceeded: The connection is closed. */
 #define REMOVED_MS 5000
 
+#define REROUTE_MS 2000 /* for all callers to learn that a service routes calls by address */
+
 #define UNLIMITED (-1)
 
 static bool has_stream(const struct conn *c)
@@ -66,11 +68,25 @@ static int64_t earlier(int64_t a_ms, int64_t b_ms)
     return a_ms && b_ms ? MIN(a_ms, b_ms) : MAX(a_ms, b_ms);
 }
 
+/* A kept HTTP connection by address would never follow routes that have begun to apply to it. */
+static void plan_reroute(struct conn *c, const struct admit_verdict *v)
+{
+    const struct connection_info *i = &c->client.info;
+
+    if (c->state != CONN_HTTP || !i->is_by_address || !v->snap ||
+        !snapshot_address_route(v->snap->root, &i->original) ||
+        snapshot_address_route(c->snap->root, &i->original))
+        c->reroutes_ms = 0;
+    else if (c->reroutes_ms == 0)
+        c->reroutes_ms = loop_now_ms(c->client.worker->loop) + REROUTE_MS;
+}
+
 static void readmit(struct conn *c)
 {
     const struct admit_verdict v = admit_client(&c->client);
     struct list_node *all = &c->client.exchanges;
     int64_t left_ms, due_ms;
+    bool is_rerouted;
 
     c->timed_out = false;
     if (v.result == ADMIT_PLAINTEXT) {
@@ -83,7 +99,9 @@ static void readmit(struct conn *c)
         c->ends_ms = 0;
     else
         c->ends_ms = earlier(c->ends_ms, loop_now_ms(c->client.worker->loop) + left_ms);
-    due_ms = c->ends_ms;
+    plan_reroute(c, &v);
+    is_rerouted = c->reroutes_ms && loop_now_ms(c->client.worker->loop) >= c->reroutes_ms;
+    due_ms = earlier(c->ends_ms, is_rerouted ? 0 : c->reroutes_ms);
     if (c->tunnel)
         tunnel_readmit(c->tunnel, v.listener);
     for (struct list_node *at = all->next; at != all; at = at->next)
@@ -94,7 +112,7 @@ static void readmit(struct conn *c)
         timer_stop(&c->timer);
     /* A new connection reaches another instance, port or module. */
     if (c->state == CONN_HTTP && !c->is_outdated &&
-        (misses_module(c, &v) ||
+        (is_rerouted || misses_module(c, &v) ||
          (c->client.info.kind == LISTENER_INBOUND && v.result != ADMIT_YES))) {
         c->is_outdated = true;
         conn_drain(c);

@@ -560,8 +560,8 @@ static void keep_peer(struct conn *c)
     c->client.info.cert = tls_take_shown(c->io->tls);
     if (!c->client.by_name)
         note_sni(c, sni);
-    c->client.info.is_by_address =
-        c->client.info.kind == LISTENER_INBOUND && is_mesh_tls(c) && sni.n == 0;
+    c->client.info.is_by_address = c->client.info.kind == LISTENER_INBOUND && is_mesh_tls(c) &&
+                                   sni.n == 0 && alpn_find(tls_alpn(c->io->tls)).has_labels;
     worker_count_handshake(c->client.worker, c->io->tls);
 }
 

@@ -235,6 +235,14 @@ kind: DestinationRule
 metadata: {name: web}
 spec: {host: web, subsets: [{name: v1, labels: {version: v1}}]}
 """
+UNTIL_V1 = """import http.client, sys, time
+kept, app = http.client.HTTPConnection(sys.argv[1], 8080), None
+while app != "v1":
+    kept.request("GET", "/")
+    answer = kept.getresponse()
+    app = answer.read() and answer.headers["x-app"]
+    time.sleep(0.1)
+"""
 SCRAPE = {"X-Prometheus-Scrape-Timeout-Seconds": "10"}
 
 
@@ -316,7 +324,14 @@ def test_a_service_can_have_them_routed():
         (mesh.control.dir / "routed.yaml").write_text(service("web", 8080, routed))
         preview = mesh.control.weft("apply", "--dry-run", "-f", "routed.yaml").stdout
         assert "subset v1" in preview and "refused" not in preview, preview
+        kept = client.start("kept", PYTHON, "-c", UNTIL_V1, second.ip4)
+        target = "/v1/traffic/counts?last=10m&by=route"
+        wait_until(
+            "the open connection is known",
+            lambda: any(r["route"] == "by address" and r.get("open") for r in mesh.api("GET", target)[1]["rows"]),
+        )
         mesh.apply(service("web", 8080, routed) + service("raw", 8081, routed))
+        assert kept.popen.wait(PATIENCE) == 0, kept.text()
         assert served(client, 8080) == served(client, 8080, f"[{second.ip6}]") == served(second, 8080) == {"v1"}
         assert served(client, 8080, headers=SCRAPE) == served(monitor, 8080) == served(monitor, 8081) == {"v2"}
         assert "subset v1" in mesh.control.weft("explain", "client", f"{second.ip4}:8080").stdout
