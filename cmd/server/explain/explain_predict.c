@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "cmd/server/explain/explain_parts.h"
+#include "cmd/server/explain/explain_address.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
@@ -62,12 +62,14 @@ static bool predict_by_address(struct explanation *e, const struct recorded_call
     if (!h || explain_load_view(e, STR_NONE, &err))
         return false;
     explain_find_rules(e);
+    if (explain_routed_address(e, &call->to))
+        return true;
     members = snapshot_members(e->rules);
     e->identity = members ? snapshot_caller_identity(e->rules, members) : STR_NONE;
     e->is_by_address = true;
     if (e->is_connection)
         e->stream.in_head.path = STR("/");
-    explain_add_step(e, STEP_ROUTE, STR("to the address that the client dials"));
+    explain_add_dialled(e, &call->to);
     if (is_to_neighbour && call->from.family && !addr_is_loopback(&call->from))
         e->source = call->from;
     explain_call(e, h, &(struct endpoint){.addr = call->to}, is_mutual && members);
