@@ -78,7 +78,7 @@ static void derive_inputs(struct conversion *c, const char *domain)
     validate_duplicates(&read, &c->findings);
     if (findings_errors_besides(&c->findings, FIND_NOT_YET) == 0)
         validate_set(&read, &scope, &c->findings);
-    c->derived = derive(read.items, read.count, str_from(domain), NULL);
+    c->derived = derive(c->objects.items, c->objects.count, str_from(domain), NULL);
     c->objects = derivation_documents(c->derived);
 }
 

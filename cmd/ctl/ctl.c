@@ -136,7 +136,7 @@ static const struct flag convert_flags[] = {
     FILES_FLAGS,
     {"output", 'o', FLAG_TEXT,     "yaml|json|ini", "Output syntax (default yaml)."},
     {"cluster", 0, FLAG_TEXT, "NETWORK", "Turn the Services and Pods of a cluster with Istio into ServiceEntries behind the gateway of this network."},
-    {"derived", 0, FLAG_SWITCH, NULL, "Print the Gateways and VirtualServices that weft derives from the documents of the Kubernetes Gateway API."},
+    {"derived", 0, FLAG_SWITCH, NULL, "Print the documents that weft derives from those of the Kubernetes Gateway API."},
     {"domain", 0, FLAG_TEXT, "DOMAIN", "With --cluster or --derived: the DNS domain of services (default cluster.local)."},
     {"trust-domain", 0, FLAG_TEXT, "DOMAIN", "With --cluster: the cluster's trust domain (default cluster.local)."},
 };
@@ -197,7 +197,7 @@ const struct command ctl_commands[] = {
      "telemetries, wasmplugins, trafficextensions, meshconfigs, meshnetworks, credentials (cred),\n"
      "ratelimits (rl), identityproviders (idp), namespaces (ns), serviceaccounts (sa), and proxyconfigs.\n"
      "Those of the Kubernetes Gateway API: kubernetesgateways (gtw), httproutes, grpcroutes, tlsroutes,\n"
-     "tcproutes and referencegrants (refgrant).\n"
+     "tcproutes, referencegrants (refgrant), backendtlspolicies (btlspolicy) and gatewayclasses (gc).\n"
      "services and endpoints are those of the mesh; svc/NAME is a Service document, if there is one.\n"
      "all stands for the documents of every kind. Without -n, services, endpoints and certificates are\n"
      "those of all namespaces.\n\n"

@@ -18,6 +18,13 @@ static const struct table_column table_routes[] = {{"NAMESPACE", "metadata.names
                                                    {"STATUS", "summary"},
                                                    {"REVISION", "metadata.resourceVersion"},
                                                    {NULL, NULL}};
+static const struct table_column table_policies[] = {{"NAMESPACE", "metadata.namespace"},
+                                                     {"KIND", "kind"},
+                                                     {"NAME", "metadata.name"},
+                                                     {"TARGETS", "spec.targetRefs[].name"},
+                                                     {"STATUS", "summary"},
+                                                     {"REVISION", "metadata.resourceVersion"},
+                                                     {NULL, NULL}};
 
 struct str gateway_tables_kind(const struct node *document)
 {
@@ -40,14 +47,14 @@ static struct str find_failure(const struct node *n)
     return reason;
 }
 
-static void summarize(struct node *document, bool is_route, struct arena *a)
+static void summarize(struct node *document, bool is_gateway, struct arena *a)
 {
     const struct node *status = node_get(document, STR("status"));
     struct str word = status ? find_failure(status) : STR_NONE;
 
-    if (status && !word.n && !is_route)
+    if (status && !word.n && is_gateway)
         word = STR("Programmed");
-    else if (!word.n && node_first(status, "parents"))
+    else if (!word.n && (node_first(status, "parents") || node_first(status, "ancestors")))
         word = STR("Accepted");
     node_set(document, STR("summary"), node_string(a, word));
 }
@@ -55,14 +62,15 @@ static void summarize(struct node *document, bool is_route, struct arena *a)
 const struct table_column *gateway_tables_prepare(struct node *root, struct arena *a)
 {
     const struct node *items = node_get(root, STR("items"));
-    size_t count = 0, routes = 0, gateways = 0;
+    size_t count = 0, routes = 0, gateways = 0, policies = 0;
 
     for (struct node *n = items ? items->first : root; n; n = n->next, count++) {
         const struct kind *k = kind_of_document(n);
 
         if (!k || !kind_is_gateway_api(k->id))
             continue;
-        summarize(n, kind_is_route(k->id), a);
+        summarize(n, k->id == KIND_KUBERNETES_GATEWAY, a);
+        policies += k->id == KIND_BACKEND_TLS_POLICY;
         routes += kind_is_route(k->id);
         gateways += k->id == KIND_KUBERNETES_GATEWAY;
     }
@@ -70,6 +78,8 @@ const struct table_column *gateway_tables_prepare(struct node *root, struct aren
         return table_routes;
     if (count > 0 && gateways == count)
         return table_gateways;
+    if (count > 0 && policies == count)
+        return table_policies;
     /* Among other kinds, it could be taken for Istio's Gateway. */
     for (struct node *n = items ? items->first : NULL; n && gateways > 0; n = n->next) {
         struct node *kind = node_get(n, STR("kind"));

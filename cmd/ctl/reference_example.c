@@ -10,10 +10,12 @@ static const struct {
     const char *kind, *file;
 } examples[] = {
     {"AuthorizationPolicy", "authorization.yaml"},
+    {"BackendTLSPolicy", "backend-tls.yaml"},
     {"Credential", "acme-credential.yaml"},
     {"DestinationRule", "web-subsets.yaml"},
     {"GRPCRoute", "inner-grpc-route.yaml"},
     {"Gateway", "https-gateway.yaml"},
+    {"GatewayClass", "gateway-class.yaml"},
     {"HTTPRoute", "inner-http-route.yaml"},
     {"IdentityProvider", "dex-provider.yaml"},
     {"KubernetesGateway", "inner-gateway.yaml"},

@@ -341,6 +341,7 @@ static const struct access_rule rules[KIND_COUNT] = {
         .may_shrink = "servers servers.hosts", .opens = gateway_opens},
     [KIND_KUBERNETES_GATEWAY] = {.may_delete = true, .may_shrink = "listeners"},
     [KIND_REFERENCE_GRANT] = {.may_delete = true, .may_shrink = "from to"},
+    [KIND_GATEWAY_CLASS] = {.opens = never_opens},
     [KIND_VIRTUAL_SERVICE] = {
         .ignored = "http.timeout http.retries http.fault.delay http.mirror http.mirrors "
                    "http.mirrorPercent http.mirrorPercentage http.headers.response http.match.name "

@@ -2,6 +2,7 @@
  * user's documents, and no finding names a derived one. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/analysis/istio_conventions.h"
 #include "mesh/base/limits.h"
 #include "mesh/derive/sharing.h"
 #include "mesh/derive/verdicts.h"
@@ -310,10 +311,10 @@ void gateway_api_check_route(struct world *w, const struct check *c, const struc
     if (s->rival)
         warn_of_rival(w, c, s);
     for (size_t i = 0; i < r->parents_count; i++) {
-        if (gwapi_parent_is_service(&r->parents[i]))
-            check_service_parent(w, c, o, &r->parents[i]);
-        else
+        if (!gwapi_parent_is_service(&r->parents[i]))
             warn_of_verdict(&review, &r->parents[i]);
+        else if (istio_conventions_check_entry(w, c, o, &r->parents[i]))
+            check_service_parent(w, c, o, &r->parents[i]);
     }
     verdict_each_backend(o, check_permission, &review);
     gateway_api_check_backends(w, c, o);
@@ -373,7 +374,8 @@ void gateway_api_check_change(struct world *w, const struct derivation *before, 
     for (size_t i = 0; i < w->touched->count; i++) {
         const struct object_meta *m = &w->touched->items[i]->meta;
 
-        if (derive_reads(m->kind) && (!cause.m || (has_only_routes && !kind_is_route(m->kind->id))))
+        if (derivation_reads(after, m) &&
+            (!cause.m || (has_only_routes && !kind_is_route(m->kind->id))))
             cause.m = m;
         has_only_routes &= !derive_reads(m->kind) || kind_is_route(m->kind->id);
     }

@@ -137,7 +137,7 @@ struct str index_server_host(struct str host)
     struct str ns;
 
     (void)str_cut(&host, '/', &ns); /* the namespace is optional */
-    return host;
+    return gateway_host_name(host);
 }
 
 static struct str server_key(uint32_t port, enum server_family family, struct str host,
@@ -207,6 +207,13 @@ void validate_index_set(struct validate_index *x, struct object *o, bool is_adde
     arena_done(&a);
 }
 
+/* The rule of a BackendTLSPolicy competes with no other, and its policy has the findings. */
+static void set_derived(struct validate_index *x, struct object *o, bool is_added)
+{
+    if (o->meta.kind->id != KIND_DESTINATION_RULE)
+        validate_index_set(x, o, is_added);
+}
+
 void validate_index_set_derivation(struct validate_index *x, const struct derivation *d)
 {
     const struct object_list none = {0};
@@ -217,9 +224,9 @@ void validate_index_set_derivation(struct validate_index *x, const struct deriva
         if (i < old.count && k < new.count &&old.items[i] == new.items[k])
             i++, k++;
         else if (i < old.count && (!d || derivation_find(d, &old.items[i]->meta) != old.items[i]))
-            validate_index_set(x, old.items[i++], false);
+            set_derived(x, old.items[i++], false);
         else
-            validate_index_set(x, new.items[k++], true);
+            set_derived(x, new.items[k++], true);
     }
     x->derivation = d;
 }

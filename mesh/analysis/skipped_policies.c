@@ -27,7 +27,7 @@ static bool is_attached(const struct object *route, const struct object *gateway
     for (size_t i = 0; i < r->parents_count; i++) {
         const struct gwapi_parent *p = &r->parents[i];
 
-        if (str_eq(p->name, gateway->meta.name) && !str_eq(p->kind, STR("Service")) &&
+        if (str_eq(p->name, gateway->meta.name) && !gwapi_parent_is_service(p) &&
             str_eq(p->ns.n ? p->ns : route->meta.ns, gateway->meta.ns))
             return true;
     }

@@ -1,6 +1,8 @@
 /* Which checks a document gets, and which others a change concerns. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/analysis/backend_tls.h"
+#include "mesh/analysis/istio_conventions.h"
 #include "mesh/analysis/ports.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/analysis/sites.h"
@@ -70,14 +72,16 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check, merged_routes_check,
                               uncaptured_check, gateway_protections_check_routes,
                               gateway_protections_check_sites, gateway_api_check_name},
-    [KIND_KUBERNETES_GATEWAY] = {gateway_api_check_gateway},
+    [KIND_KUBERNETES_GATEWAY] = {gateway_api_check_gateway, istio_conventions_check_labels,
+                                 backend_tls_check},
+    [KIND_BACKEND_TLS_POLICY] = {backend_tls_check},
     [KIND_HTTP_ROUTE] = {gateway_api_check_route},
     [KIND_GRPC_ROUTE] = {gateway_api_check_route},
     [KIND_TLS_ROUTE] = {gateway_api_check_route},
     [KIND_TCP_ROUTE] = {gateway_api_check_route},
     [KIND_DESTINATION_RULE] = {destination_rules_check, destination_rules_check_wider,
                                destination_rules_check_subsets, selectors_check,
-                               policy_effects_check, uncaptured_check},
+                               policy_effects_check, uncaptured_check, gateway_api_check_name},
     [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, uncaptured_check_entry},
     [KIND_WORKLOAD_ENTRY] = {services_check_workload},
     [KIND_SERVICE] = {selectors_check},
@@ -92,7 +96,7 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_TRAFFIC_EXTENSION] = {selectors_check, extensions_check},
     [KIND_RATE_LIMIT] = {rate_limits_check, selectors_check, ports_check_http},
     [KIND_IDENTITY_PROVIDER] = {check_provider},
-    [KIND_CREDENTIAL] = {check_secrets},
+    [KIND_CREDENTIAL] = {check_secrets, gateway_api_check_name},
     [KIND_MESH_CONFIG] = {check_secrets},
 };
 
@@ -309,13 +313,18 @@ static void check_dependents(struct world *w, struct findings *f)
     }
 }
 
+static const struct object *find_stored(const void *index, const struct object_meta *m)
+{
+    return validate_index_find(index, m);
+}
+
 /* Return the derivation after the change, or NULL if the change does not alter it. */
 static struct derivation *derive_after(const struct validate_index *index,
                                        const struct object_list *touched, size_t deletion_count)
 {
     for (size_t i = 0; index->derivation && i < touched->count; i++) {
-        if (derive_reads(touched->items[i]->meta.kind))
-            return derive_change(index->derivation, touched, deletion_count);
+        if (derivation_reads(index->derivation, &touched->items[i]->meta))
+            return derive_change(index->derivation, touched, deletion_count, find_stored, index);
     }
     return NULL;
 }
@@ -502,8 +511,10 @@ void validate_change(struct validate_index *index, const struct object_list *tou
         check_outside(&w, &t, f);
     if (f->errors == errors)
         check_dependents(&w, f);
-    if (after && f->errors == errors)
+    if (after && f->errors == errors) {
         gateway_api_check_change(&w, t.before, f);
+        backend_tls_check_change(&w, t.before, f);
+    }
     gateway_api_reword(&w, f, last);
     trial_set(&t, false);
     derivation_free(after);

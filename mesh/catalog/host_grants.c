@@ -13,6 +13,7 @@ struct host_grant host_grant_read(const struct object *gateway, struct str entry
         g.ns = STR_NONE;
     else if (str_eq(g.ns, STR(".")))
         g.ns = gateway->meta.ns;
+    g.host = gateway_host_name(g.host);
     return g;
 }
 

@@ -1,6 +1,7 @@
 /* DestinationRules become clusters: what their blocks come to for each port and subset (policy.c finds them), and
  * the workloads behind a service as endpoints. */
 #include "mesh/compile/compile.h"
+#include "mesh/compile/backend_tls.h"
 #include "mesh/compile/endpoints.h"
 #include "mesh/compile/parts.h"
 #include "mesh/compile/passthrough.h"
@@ -99,21 +100,27 @@ static void apply_budget(struct cluster *c, const struct retry_budget *b)
 
 /* Without a name that is expected, the server must have that of the request; but one who asks for
  * another name by `sni` has the chain checked only. */
-static void fill_material(struct compiler *b, struct cluster *c, const struct client_tls *t)
+static void fill_material(struct compiler *b, struct cluster *c, const struct client_tls *t, const struct object *backend_rule)
 {
     struct arena *a = &c->part.arena;
     struct tls_material *m = &c->origination->material;
 
     if (!t->credential_name.n)
         compile_client_files(a, t, m);
-    else if (!compile_client_credential(b, a, b->ns, t, m))
+    else if (compile_client_credential(b, a, backend_rule ? backend_rule->meta.ns : b->ns, t, backend_rule != NULL, m))
+        return;
+    else if (backend_rule)
+        findings_add(b->f, FIND_REFERENCE, SEVERITY_WARNING,
+                     "a Credential is missing for the BackendTLSPolicy of %.*s, so calls fail; weft status names it",
+                     STR_ARG(c->name));
+    else
         findings_add(b->f, FIND_REFERENCE, SEVERITY_WARNING,
                      "%.*s cannot be called: credentialName %.*s is no Credential of namespace %.*s with what the mode "
                      "needs, or not given to this host, which is neither a gateway nor selected by the rule",
                      STR_ARG(c->name), STR_ARG(t->credential_name), STR_ARG(b->ns));
 }
 
-static void originate(struct compiler *b, struct cluster *c, const struct client_tls *t)
+static void originate(struct compiler *b, struct cluster *c, const struct client_tls *t, const struct object *backend_rule)
 {
     struct arena *a = &c->part.arena;
     struct origination *o = ARENA_NEW(a, struct origination);
@@ -125,10 +132,10 @@ static void originate(struct compiler *b, struct cluster *c, const struct client
     o->names = compile_words(a, t->subject_alt_names, t->subject_alt_names_count);
     if (o->names.n == 0)
         o->names = c->sans.n ? c->sans : o->sni;
-    fill_material(b, c, t);
+    fill_material(b, c, t, backend_rule);
 }
 
-static void apply_tls(struct compiler *b, struct cluster *c, const struct client_tls *t)
+static void apply_tls(struct compiler *b, struct cluster *c, const struct client_tls *t, const struct object *backend_rule)
 {
     if (!t)
         return;
@@ -138,7 +145,7 @@ static void apply_tls(struct compiler *b, struct cluster *c, const struct client
         break;
     case CLIENT_TLS_SIMPLE:
     case CLIENT_TLS_MUTUAL:
-        originate(b, c, t);
+        originate(b, c, t, backend_rule);
         break;
     case CLIENT_TLS_ISTIO_MUTUAL:
         c->tls = CLUSTER_TLS_MUTUAL;
@@ -176,7 +183,7 @@ static void apply_blocks(struct compiler *b, struct cluster *c, const struct blo
     compile_balance(c, p->balance);
     apply_pool(c, p->pool);
     apply_budget(c, p->budget);
-    apply_tls(b, c, p->tls);
+    apply_tls(b, c, p->tls, p->backend_rule);
     apply_outlier(c, p->outlier);
     if (p->proxy)
         c->proxy_header = p->proxy->version == PROXY_PROTOCOL_V2 ? CLUSTER_HEADER_BINARY : CLUSTER_HEADER_TEXT;
@@ -257,6 +264,7 @@ struct member {
     struct workload **workloads;
     size_t workload_count, cap;
     struct policy policy;
+    struct multimap_list backend_rules;
 };
 
 /* An agent would take the PROXY protocol's header, which stands before everything else, for broken TLS or a broken request;
@@ -293,6 +301,8 @@ static uint64_t cluster_inputs(struct compiler *b, const struct member *m, const
     inputs_number(in, m->policy.document_count);
     for (size_t i = 0; i < m->policy.document_count; i++)
         inputs_digest(in, m->policy.documents[i]->digest);
+    if (blocks->backend_rule)
+        inputs_digest(in, blocks->backend_rule->digest);
     for (size_t i = 0; i < m->workload_count; i++)
         inputs_digest(in, m->workloads[i]->dns_name.n ? 0 : m->workloads[i]->digest);
     if (blocks->proxy || (blocks->tls && blocks->tls->credential_name.n))
@@ -341,6 +351,9 @@ static void service_cluster(struct compiler *b, const struct member *m,
 
     merge_traffic_policy(m->policy.top, port->number, &blocks);
     merge_traffic_policy(subset ? subset->traffic_policy : NULL, port->number, &blocks);
+    blocks.backend_rule = backend_tls_choose(m->backend_rules, s, port);
+    if (blocks.backend_rule)
+        blocks.tls = ((const struct destination_rule *)blocks.backend_rule->spec)->traffic_policy->tls;
     inputs = cluster_inputs(b, m, port, name, &blocks);
     c = inputs_find(&b->inputs, inputs);
     if (!c) {
@@ -420,20 +433,25 @@ static struct member *find_members(struct compiler *b, struct map *by_key)
 
 void compile_clusters(struct compiler *b)
 {
+    struct multimap backend_rules = {0};
     struct map by_key;
     struct member *members;
     struct cluster *passthrough = compile_new_cluster(b, STR("PassthroughCluster"), CLUSTER_ORIGINAL_DST);
 
     map_init(&by_key);
     members = find_members(b, &by_key);
+    backend_tls_find_rules(b, &backend_rules);
     for (size_t i = 0; i < b->service_count; i++) {
         struct member *m = &members[i];
 
         if (!compile_is_subscribed(b, m->service))
             continue;
         compile_find_policy(b, m->service, b->ns, &m->policy);
+        if (backend_rules.lists.count > 0)
+            m->backend_rules = multimap_get(&backend_rules, arena_lower(&b->tmp, m->service->fqdn));
         clusters_of(b, m);
     }
+    multimap_done(&backend_rules);
     map_done(&by_key);
     passthrough_networks(b);
     passthrough->protocol = APP_TCP;
@@ -453,7 +471,7 @@ void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struc
 
     /* Only requests use this TLS; connections bring their own. The application is on this host, so it is not verified. */
     if (str_eq_nocase(in->protocol, STR("HTTPS")))
-        originate(b, c, &(struct client_tls){.mode = CLIENT_TLS_SIMPLE, .insecure_skip_verify = true});
+        originate(b, c, &(struct client_tls){.mode = CLIENT_TLS_SIMPLE, .insecure_skip_verify = true}, NULL);
     c->tls = CLUSTER_TLS_OFF;
     c->protocol = app_protocol_of(in->protocol);
     c->http = compile_http_of(in->protocol);

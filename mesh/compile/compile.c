@@ -216,6 +216,8 @@ static void add_virtual_service(struct compiler *b, const struct object *o)
 static bool selects_caller(const struct compiler *b, const struct object *o,
                            const struct destination_rule *dr)
 {
+    if (destination_rule_backend_port(o).n > 0) /* see backend_tls.h */
+        return false;
     return !dr->workload_selector ||
            (str_eq(o->meta.ns, b->ns) && labels_match(b->labels, &dr->workload_selector->labels));
 }

@@ -832,7 +832,7 @@ static void chain_names(struct listener *l, const struct str *hosts, size_t coun
             l->server_name_count = 0;
             return;
         }
-        l->server_names[l->server_name_count++] = arena_lower(a, dns);
+        l->server_names[l->server_name_count++] = arena_lower(a, gateway_host_name(dns));
     }
 }
 

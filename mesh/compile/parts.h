@@ -411,7 +411,8 @@ struct str compile_words(struct arena *a, const struct str *list, size_t count);
  * is missing or lacks what the mode needs; `m` then stays empty, and connections fail. */
 void compile_client_files(struct arena *a, const struct client_tls *t, struct tls_material *m);
 bool compile_client_credential(struct compiler *b, struct arena *a, struct str ns,
-                               const struct client_tls *t, struct tls_material *m);
+                               const struct client_tls *t, bool may_trust_system,
+                               struct tls_material *m);
 /* Returns NULL, or the reason why the server cannot be opened. */
 const char *compile_tls_end(struct compiler *b, struct arena *a, const struct server_tls *t,
                             struct str ns, bool is_http, struct tls_termination **out);

@@ -9,6 +9,7 @@
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/protection.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/snapshot/retry_word.h"
 
@@ -419,7 +420,7 @@ static void fill_names(struct arena *a, const struct l4_match *m, struct tcp_rou
 {
     r->server_names = ARENA_ARRAY(a, m->sni_hosts_count + 1, struct str);
     for (size_t i = 0; i < m->sni_hosts_count; i++)
-        r->server_names[r->server_name_count++] = arena_lower(a, m->sni_hosts[i]);
+        r->server_names[r->server_name_count++] = arena_lower(a, gateway_host_name(m->sni_hosts[i]));
 }
 
 bool compile_add_tls_routes(struct tcp_filling *t, const struct rules *rules, const struct route_scope *p)

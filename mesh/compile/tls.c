@@ -147,13 +147,15 @@ void compile_client_files(struct arena *a, const struct client_tls *t, struct tl
 }
 
 bool compile_client_credential(struct compiler *b, struct arena *a, struct str ns, const struct client_tls *t,
-                               struct tls_material *m)
+                               bool may_trust_system, struct tls_material *m)
 {
     struct tls_material got = {0};
     const char *kind = t->insecure_skip_verify ? "any" : "web";
 
-    if (!take_authorities(b, a, (struct credential_place){.ns = ns, .name = t->credential_name}, &got) &&
-        !t->insecure_skip_verify)
+    got.system_authorities =
+        !take_authorities(b, a, (struct credential_place){.ns = ns, .name = t->credential_name}, &got) &&
+        !t->insecure_skip_verify;
+    if (got.system_authorities && !(may_trust_system && t->mode == CLIENT_TLS_MUTUAL))
         return false;
     if (t->mode == CLIENT_TLS_MUTUAL && !take_certificate(a, find_credential(b, ns, t->credential_name), 0, &got))
         return false;

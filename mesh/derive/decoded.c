@@ -5,6 +5,17 @@
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 
+struct str decoded_name(const struct str *parts, size_t count, struct arena *a)
+{
+    uint8_t digest[HASH_BYTES];
+    unsigned long long number = 0;
+
+    hash_sha256_list(parts, count, digest);
+    for (size_t i = 0; i < DERIVED_DIGITS / 2; i++)
+        number = number << 8 | digest[i];
+    return arena_printf(a, DERIVED_PREFIX "%0*llx", (int)DERIVED_DIGITS, number);
+}
+
 void key_begin(struct deriving *x, const char *what)
 {
     buf_clear(&x->key);

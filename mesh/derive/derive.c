@@ -7,8 +7,6 @@
 #include "mesh/derive/parts.h"
 #include "mesh/kinds/lent_credential.h"
 
-#define NAME_KEY_BYTES 512u /* more than a kind, a namespace and a name */
-
 bool derive_translates(const struct kind *k)
 {
     return kind_is_gateway_api(k->id);
@@ -30,8 +28,7 @@ bool derive_is_reserved(struct str name)
 
 /* ---- the documents that are read ---- */
 
-static struct str name_key(enum kind_id kind, struct str ns, struct str name,
-                           char room[NAME_KEY_BYTES])
+struct str name_key(enum kind_id kind, struct str ns, struct str name, char room[NAME_KEY_BYTES])
 {
     char *at = str_put(room + 1, str_sub(ns, 0, NAME_KEY_BYTES / 4));
 
@@ -153,8 +150,10 @@ static struct derivation *complete(struct derivation *d, const struct derivation
 
     buf_init(&x.key, SIZE_MAX / 2); /* a key is smaller than the rules that it stands for */
     list_sources(d);
+    backend_tls_index(d);
     repetition_count(d);
     hosts_collect(&x);
+    backend_tls_collect(&x);
     list_documents(d);
     map_done(&x.hosts);
     buf_done(&x.key);
@@ -170,11 +169,13 @@ struct derivation *derive(struct object *const *objects, size_t count, struct st
         if (derive_reads(objects[i]->meta.kind))
             set_source(d, objects[i], objects[i]->meta.created_ms, false);
     }
+    references_collect(d, NULL, NULL);
+    references_offer(d, objects, count, 0);
     return complete(d, previous && str_eq(previous->domain, domain) ? previous : NULL);
 }
 
 struct derivation *derive_change(const struct derivation *before, const struct object_list *touched,
-                                 size_t deletion_count)
+                                 size_t deletion_count, derive_find_fn *find, const void *arg)
 {
     struct derivation *d = derivation_new(before->domain);
 
@@ -188,6 +189,8 @@ struct derivation *derive_change(const struct derivation *before, const struct o
             set_source(d, touched->items[i], old ? old->created_ms : INT64_MAX,
                        i >= touched->count - deletion_count);
     }
+    references_collect(d, find, arg);
+    references_offer(d, touched->items, touched->count, deletion_count);
     return complete(d, before);
 }
 
@@ -202,6 +205,10 @@ void derivation_free(struct derivation *d)
     map_done(&d->decoded);
     map_done(&d->by_name);
     multimap_done(&d->grants);
+    map_done(&d->references);
+    multimap_done(&d->targets);
+    multimap_done(&d->targeted_entries);
+    multimap_done(&d->ancestors);
     mem_free(d->outputs);
     arena_done(&d->arena);
     mem_free(d);
@@ -262,6 +269,8 @@ struct derived_origin derivation_origin(const struct derivation *d, const struct
 
     if (!o)
         return (struct derived_origin){0};
+    if (o->host->policy)
+        return (struct derived_origin){o->host->policy->object, 0};
     if (m->kind->id == KIND_VIRTUAL_SERVICE && o->host->first)
         return (struct derived_origin){o->host->first->route->object, 0};
     return (struct derived_origin){o->host->gateway->object, o->host->listener};

@@ -2,6 +2,8 @@
 #include "mesh/base/array.h"
 #include "mesh/base/limits.h"
 #include "mesh/derive/parts.h"
+#include "mesh/derive/references.h"
+#include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/virtual_service.h"
 
 #define ENVELOPE_BYTES 2048u /* of a VirtualService without its rules */
@@ -16,6 +18,7 @@ static struct host *host_for(struct deriving *x, struct host wanted)
     key_number(x, (int64_t)wanted.listener);
     key_text(x, wanted.ns);
     key_text(x, wanted.name);
+    key_text(x, wanted.export_to);
     h = map_get(&x->hosts, buf_str(&x->key));
     if (!h) {
         h = arena_copy(&x->d->arena, &wanted, sizeof(wanted));
@@ -82,7 +85,7 @@ static bool has_sibling(const struct source *gateway, const struct gwapi_listene
     return false;
 }
 
-static void add_output(struct deriving *x, const struct decoded *document, const struct host *h)
+void hosts_add_output(struct deriving *x, const struct decoded *document, const struct host *h)
 {
     struct derivation *d = x->d;
 
@@ -105,7 +108,7 @@ static void open_listeners(struct deriving *x, struct source *gateway)
 
         gateway->listeners[i].problem = document->problem;
         if (l->protocol != GWAPI_TLS)
-            add_output(x, document, arena_copy(&x->d->arena, &own, sizeof(own)));
+            hosts_add_output(x, document, arena_copy(&x->d->arena, &own, sizeof(own)));
         /* Without routes, its requests must not fall to a wider listener. HTTPS has a server. */
         if (document->object && l->protocol != GWAPI_HTTPS &&
             has_sibling(gateway, l, own.name, true))
@@ -144,6 +147,40 @@ static void attach_to_listener(struct deriving *x, const struct source *gateway,
 
 /* ---- routes ---- */
 
+/* A route reaches no further than its ServiceEntry, and from another namespace only its own. */
+static struct str callers_of(struct derivation *d, const struct object *route,
+                             const struct gwapi_parent *p)
+{
+    const struct object *entry = references_entry(d, route, p);
+    const struct service_entry *e = entry ? entry->spec : NULL;
+    struct buf words;
+    struct str text;
+
+    if (!str_eq(verdict_namespace(route, p->ns), route->meta.ns))
+        return STR(".");
+    if (!e || str_is_listed(e->export_to, e->export_to_count, STR("*")))
+        return STR("");
+    buf_init(&words, LIMIT_OBJECT_BYTES);
+    for (size_t i = 0; i < e->export_to_count; i++)
+        buf_printf(&words, "%s%.*s", i ? " " : "", STR_ARG(e->export_to[i]));
+    text = arena_str(&d->arena, buf_str(&words));
+    buf_done(&words);
+    return text;
+}
+
+static void attach_in_mesh(struct deriving *x, const struct gwapi_parent *p, struct member m)
+{
+    const struct object *route = m.route->object;
+    struct host service = {.ns = route->meta.ns, .export_to = callers_of(x->d, route, p)};
+    const struct str *hosts = NULL;
+    const size_t count = references_hosts(x->d, route, p, &x->d->arena, &hosts);
+
+    for (size_t i = 0; i < count; i++) {
+        service.name = arena_lower(&x->d->arena, hosts[i]);
+        add_member(x, host_for(x, service), m);
+    }
+}
+
 static void attach(struct deriving *x, struct source *source, const struct gwapi_parent *p)
 {
     const struct object *route = source->object;
@@ -158,13 +195,8 @@ static void attach(struct deriving *x, struct source *source, const struct gwapi
         source->problem = m.rules->problem;
         return;
     }
-    if (in_mesh) {
-        const struct host service = {.name = verdict_parent_host(x->d, route, p, &x->d->arena),
-                                     .ns = route->meta.ns,
-                                     .is_private = p->ns.n && !str_eq(p->ns, route->meta.ns)};
-
-        add_member(x, host_for(x, service), m);
-    }
+    if (in_mesh)
+        attach_in_mesh(x, p, m);
     for (size_t i = 0; (l = listener_at(gateway, i)); i++) {
         if (listener_verdict(x->d, gateway->object, l, route, p) == PARENT_ACCEPTED)
             attach_to_listener(x, gateway, i, m);
@@ -177,11 +209,11 @@ static void add_documents(struct deriving *x, const struct host *h)
     const struct decoded *document;
 
     if (l && l->protocol == GWAPI_TLS)
-        add_output(x, output_gateway(x, h), h);
+        hosts_add_output(x, output_gateway(x, h), h);
     if (!h->first && (!l || l->protocol != GWAPI_HTTP))
         return;
     document = output_virtual_service(x, h);
-    add_output(x, document, h);
+    hosts_add_output(x, document, h);
     for (const struct member *m = h->first; m && !document->object; m = m->next)
         m->route->problem = document->problem;
 }

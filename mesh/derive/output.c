@@ -13,14 +13,17 @@ static struct str name_of(const struct host *h, struct str host, struct arena *a
 {
     const struct gwapi_listener *l = listener_at(h->gateway, h->listener);
     const struct str parts[] = {l ? h->gateway->object->meta.name : STR(""), STR("/"),
-                                l ? l->name : STR(""), STR("/"), host};
-    uint8_t digest[HASH_BYTES];
-    unsigned long long number = 0;
+                                l ? l->name : h->export_to, STR("/"), host};
 
-    hash_sha256_list(parts, COUNT(parts), digest);
-    for (size_t i = 0; i < DERIVED_DIGITS / 2; i++)
-        number = number << 8 | digest[i];
-    return arena_printf(a, DERIVED_PREFIX "%0*llx", (int)DERIVED_DIGITS, number);
+    return decoded_name(parts, COUNT(parts), a);
+}
+
+/* See gateway_host_name(). */
+static struct str written_host(const struct host *h, struct arena *a)
+{
+    const bool is_short = h->gateway && !str_has(h->name, '.') && !str_has(h->name, '*');
+
+    return is_short ? arena_printf(a, "%.*s.", STR_ARG(h->name)) : h->name;
 }
 
 /* Rules for connections take a whole server, so a TLS listener has a Gateway for each host. */
@@ -74,6 +77,7 @@ static struct node *gateway_node(struct arena *a, const struct derivation *d, co
     struct node *spec = node_get(root, STR("spec"));
     struct node *server = derived_map(a, derived_list(a, spec, "servers"), NULL);
     struct node *port = derived_map(a, server, "port");
+    const struct str host = written_host(h, a);
 
     derived_text(a, derived_map(a, node_get(root, STR("metadata")), "annotations"),
                  GATEWAY_SCOPE_ANNOTATION, STR(GATEWAY_SCOPE_NAMESPACE));
@@ -84,7 +88,7 @@ static struct node *gateway_node(struct arena *a, const struct derivation *d, co
     derived_text(a, port, "protocol", str_from(protocols[l->protocol]));
     /* "./" keeps out VirtualServices of other namespaces, which allowedRoutes does not judge. */
     derived_text(a, derived_list(a, server, "hosts"), NULL,
-                 arena_printf(a, "./%.*s", STR_ARG(h->name)));
+                 arena_printf(a, "./%.*s", STR_ARG(host)));
     if (g->addresses_count > 0 && g->addresses[0].value.n > 0)
         derived_text(a, server, "bind", g->addresses[0].value);
     if (l->tls)
@@ -231,13 +235,16 @@ static struct node *virtual_service_node(struct arena *a, const struct host *h)
     struct node *root = derived_document(a, NULL, "VirtualService", h->ns, name_of(h, h->name, a));
     struct node *spec = node_get(root, STR("spec"));
     struct node *rule = derived_map(a, derived_list(a, spec, "http"), NULL);
+    struct str callers = h->gateway ? STR(".") : h->export_to, ns;
 
     derived_number(a, derived_map(a, rule, "directResponse"), "status", 404);
-    derived_text(a, derived_list(a, spec, "hosts"), NULL, h->name);
+    derived_text(a, derived_list(a, spec, "hosts"), NULL, written_host(h, a));
     if (h->gateway)
         derived_text(a, derived_list(a, spec, "gateways"), NULL, gateway_name(h, a));
-    if (h->gateway || h->is_private)
-        derived_text(a, derived_list(a, spec, "exportTo"), NULL, STR("."));
+    if (callers.n > 0)
+        derived_list(a, spec, "exportTo");
+    while (callers.n > 0 && str_next(&callers, ' ', &ns))
+        derived_text(a, spec->last, NULL, ns);
     return root;
 }
 
@@ -267,6 +274,7 @@ struct decoded *output_virtual_service(struct deriving *x, const struct host *h)
     key_begin(x, "VirtualService");
     key_text(x, h->ns);
     key_text(x, h->name);
+    key_text(x, h->export_to);
     key_number(x, created_ms);
     key_text(x, l ? h->gateway->object->meta.name : STR(""));
     key_text(x, l ? l->name : STR(""));

@@ -7,6 +7,10 @@
 
 #define DERIVED_PREFIX "derived-"
 #define DERIVED_DIGITS 12u
+#define NAME_KEY_BYTES 512u /* more than a kind, a namespace and a name */
+
+struct backend_tls_flaw;
+struct credential;
 
 /* A route or document that was decoded, and is shared between derivations. */
 struct decoded {
@@ -53,9 +57,16 @@ struct host {
     struct str name, ns;          /* `ns` is that of the derived documents */
     const struct source *gateway; /* NULL: in the mesh */
     size_t listener;
-    bool is_private;             /* in the mesh: the Service is of another namespace */
+    const struct source *policy; /* in place of the rest: the origin of documents for a backend */
+    struct str export_to;        /* in the mesh: the callers' namespaces, with blanks; empty: all */
     struct member *first, *last; /* oldest first */
     size_t member_count, bytes;
+};
+
+struct backend_target {
+    const struct source *policy;
+    const struct gwapi_parent *ref;
+    const struct object *entry; /* the ServiceEntry that it names, or NULL */
 };
 
 struct output {
@@ -66,10 +77,16 @@ struct output {
 struct derivation {
     struct arena arena;
     struct str domain;
-    struct source **sources; /* the six kinds oldest first, then the Namespaces */
+    struct source **sources; /* the kinds of the API oldest first, then the Namespaces */
     size_t source_count, translated_count;
     struct map by_name;
     struct multimap grants; /* by namespace */
+    struct map references;  /* see references.c */
+    /* struct backend_target, oldest first: by a Service's host or an entry's label, and by that
+     * with the port's name */
+    struct multimap targets;
+    struct multimap targeted_entries; /* by host: one struct backend_target of each entry */
+    struct multimap ancestors;        /* by label: see backend_tls_gateways() */
     /* A key has all that its struct decoded depends on. Each entry holds a reference. */
     struct map decoded;
     struct output *outputs; /* in the order of `documents` */
@@ -86,8 +103,14 @@ struct deriving {
     struct buf key;                    /* under construction */
 };
 
+/* ---- derive.c ---- */
+
+struct str name_key(enum kind_id kind, struct str ns, struct str name, char room[NAME_KEY_BYTES]);
+
 /* ---- decoded.c ---- */
 
+/* The name of a derived document, from the texts that tell it apart. */
+struct str decoded_name(const struct str *parts, size_t count, struct arena *a);
 void key_begin(struct deriving *x, const char *what);
 void key_text(struct deriving *x, struct str text);
 void key_number(struct deriving *x, int64_t number);
@@ -125,12 +148,33 @@ static inline bool route_is_http(const struct object *route)
     return route->meta.kind->id == KIND_HTTP_ROUTE || route->meta.kind->id == KIND_GRPC_ROUTE;
 }
 
+/* ---- backend_verdicts.c ---- */
+
+/* Return the authorities that a policy names, or the certificate that a Gateway names. If there is
+ * none to use, return NULL and set `flaw`. */
+const struct credential *backend_tls_resolve(const struct derivation *d, const struct object *from,
+                                             const struct gwapi_ref *r, struct arena *a,
+                                             struct backend_tls_flaw *flaw);
+size_t backend_tls_bytes(const struct credential *k);
+
 /* ---- the steps, in their order ---- */
 
+/* references.c: note what the documents name, and look for it with `find_stored`, if given. */
+void references_collect(struct derivation *d, derive_find_fn *find_stored, const void *arg);
+/* Take the named ones among these documents, of which the last `deletion_count` are deleted. */
+void references_offer(struct derivation *d, struct object *const *objects, size_t count,
+                      size_t deletion_count);
+/* backend_verdicts.c: list the targets of the policies. */
+void backend_tls_index(struct derivation *d);
+/* backend_tls.c: add the weight of these documents to the oldest route that needs them. */
+void backend_tls_weigh(struct derivation *d);
 /* repetition.c: weigh the routes, and mark those that are left out. */
 void repetition_count(struct derivation *d);
 /* hosts.c: open the listeners, and collect the routes of each host. */
 void hosts_collect(struct deriving *x);
+void hosts_add_output(struct deriving *x, const struct decoded *document, const struct host *h);
+/* backend_tls.c: derive the documents of BackendTLSPolicies. */
+void backend_tls_collect(struct deriving *x);
 /* translate.c: the rules of one route, for Gateways or for the mesh. */
 struct decoded *translate_route(struct deriving *x, const struct object *route, bool in_mesh);
 

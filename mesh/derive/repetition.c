@@ -3,7 +3,9 @@
 #include <stdlib.h>
 
 #include "mesh/derive/parts.h"
+#include "mesh/derive/references.h"
 #include "mesh/document/weight.h"
+#include "mesh/kinds/service_entry.h"
 
 /* Limit (Documents): Size of what the routes of the Gateway API repeat, if an earlier release has
  * stored them.
@@ -43,7 +45,9 @@ static size_t count_places(const struct derivation *d, const struct object *rout
                            const struct gwapi_parent *p)
 {
     const struct source *gateway = parent_gateway(d, route, p);
-    size_t count = gwapi_parent_is_service(p);
+    const struct object *entry = references_entry(d, route, p);
+    size_t count = entry ? ((const struct service_entry *)entry->spec)->hosts_count
+                         : gwapi_parent_is_service(p);
     const struct gwapi_listener *l;
     struct str host;
 
@@ -66,7 +70,7 @@ static void weigh(const struct derivation *d, struct source *s)
         places += count_places(d, s->object, &spec->parents[i]);
     weigh_rules(s->object, &at_host, &once);
     /* It is translated even if no listener takes it. */
-    s->excess = weight_excess((double)MAX(places, 1) * at_host, once);
+    s->excess += weight_excess((double)MAX(places, 1) * at_host, once);
 }
 
 /* Of two that repeat as much, the younger comes first. */
@@ -96,6 +100,7 @@ static void leave_out_the_largest(struct derivation *d)
 
 void repetition_count(struct derivation *d)
 {
+    backend_tls_weigh(d);
     for (size_t i = 0; i < d->translated_count; i++) {
         if (kind_is_route(d->sources[i]->object->meta.kind->id))
             weigh(d, d->sources[i]);

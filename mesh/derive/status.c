@@ -1,11 +1,13 @@
 #include "mesh/derive/status.h"
 
+#include "mesh/derive/backend_tls.h"
 #include "mesh/derive/nodes.h"
 #include "mesh/derive/parts.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/gateway.h"
 
 #define CONTROLLER_NAME "weft/gateway"
+#define ANCESTORS_SHOWN 16u /* Source: PolicyStatus.ancestors */
 
 struct reporting {
     const struct derivation *d;
@@ -38,6 +40,46 @@ static void add_condition(const struct reporting *r, struct node *list, const ch
     derived_text(r->a, c, "message", flaw.reason ? flaw.message : STR(""));
     if (flaw.reason && flaw.grade > r->worst->grade)
         *r->worst = (struct derive_fault){flaw.grade, flaw.message};
+}
+
+/* ---- TLS to backends ---- */
+
+static struct flaw backend_flaw(const struct reporting *r, const struct backend_tls_verdict *v)
+{
+    const bool is_used = backend_tls_gateways(r->d, r->source->object, r->a).count > 0;
+
+    return (struct flaw){
+        v->flaw.reason,
+        arena_printf(r->a, "%.*s; %.*s", STR_ARG(v->flaw.message), STR_ARG(v->flaw.remedy)),
+        v->fails && is_used ? DERIVE_FAILING : DERIVE_INCOMPLETE};
+}
+
+static void add_policy(const struct reporting *r, struct node *list)
+{
+    const struct backend_tls_verdict v = backend_tls_judge(r->d, r->source->object, r->a);
+    const struct multimap_list gateways = backend_tls_gateways(r->d, r->source->object, r->a);
+    const struct flaw resolved = backend_flaw(r, &v);
+    struct flaw accepted = {v.fails ? "NoValidCACertificate" : NULL, resolved.message,
+                            resolved.grade};
+
+    if (v.rival && !v.fails)
+        accepted = (struct flaw){"Conflicted",
+                                 arena_printf(r->a, "the older policy %.*s has the same target",
+                                              STR_ARG(v.rival->meta.name)),
+                                 DERIVE_WELL};
+    for (size_t i = 0; i < MIN(gateways.count, ANCESTORS_SHOWN); i++) {
+        const struct object_meta *m = &((const struct source *)gateways.items[i])->object->meta;
+        struct node *to = derived_map(r->a, list, NULL),
+                    *ref = derived_map(r->a, to, "ancestorRef");
+
+        derived_text(r->a, ref, "group", STR(GWAPI_GROUP));
+        derived_text(r->a, ref, "kind", STR("Gateway"));
+        derived_text(r->a, ref, "namespace", m->ns);
+        derived_text(r->a, ref, "name", m->name);
+        derived_text(r->a, to, "controllerName", STR(CONTROLLER_NAME));
+        add_condition(r, derived_list(r->a, to, "conditions"), "Accepted", accepted);
+        add_condition(r, to->last, "ResolvedRefs", resolved);
+    }
 }
 
 /* ---- Gateways ---- */
@@ -223,6 +265,11 @@ static void add_gateway(const struct reporting *r, struct node *to)
     }
     add_condition(r, conditions, "Accepted", (struct flaw){0});
     add_condition(r, conditions, "Programmed", programmed);
+    if (g->tls.backend.certificate) {
+        const struct backend_tls_verdict v = backend_tls_judge(r->d, r->source->object, r->a);
+
+        add_condition(r, conditions, "ResolvedRefs", backend_flaw(r, &v));
+    }
 }
 
 /* ---- routes ---- */
@@ -260,6 +307,8 @@ static struct flaw parent_flaw(const struct reporting *r, const struct gwapi_par
         return (struct flaw){.reason = "UnsupportedValue", .message = STR(LEFT_OUT_REASON)};
     if (r->source->full_host.n)
         return incomplete("UnsupportedValue", STR("the rules of its host would be too large"));
+    if (gwapi_parent_is_service(p) && verdict_parent_host(r->d, route, p, r->a).n == 0)
+        return incomplete("NoMatchingParent", verdict_text(PARENT_NO_GATEWAY, route, p, r->a));
     if (gwapi_parent_is_service(p)) {
         const struct flaw flaw =
             service_flaw(r, verdict_parent_host(r->d, route, p, r->a), p->port);
@@ -322,20 +371,25 @@ static struct node *report(const struct derivation *d, const struct object_meta 
 {
     const struct reporting r = {d, derivation_source(d, m->kind->id, m->ns, m->name), facts, a,
                                 worst};
-    const struct gwapi_route *route;
-    struct node *status, *parents;
+    const enum kind_id kind = m->kind->id;
+    struct node *status;
 
-    if (!r.source || (m->kind->id != KIND_KUBERNETES_GATEWAY && !kind_is_route(m->kind->id)))
+    if (!r.source || !derive_translates(m->kind) || kind == KIND_REFERENCE_GRANT)
         return NULL;
     status = node_new(a, NODE_MAP);
-    if (m->kind->id == KIND_KUBERNETES_GATEWAY) {
+    if (kind == KIND_KUBERNETES_GATEWAY) {
         add_gateway(&r, status);
-        return status;
+    } else if (kind == KIND_GATEWAY_CLASS) {
+        add_condition(&r, derived_list(a, status, "conditions"), "Accepted", (struct flaw){0});
+    } else if (kind == KIND_BACKEND_TLS_POLICY) {
+        add_policy(&r, derived_list(a, status, "ancestors"));
+    } else {
+        const struct gwapi_route *route = r.source->object->spec;
+        struct node *parents = derived_list(a, status, "parents");
+
+        for (size_t i = 0; i < route->parents_count; i++)
+            add_parent(&r, &route->parents[i], derived_map(a, parents, NULL));
     }
-    route = r.source->object->spec;
-    parents = derived_list(a, status, "parents");
-    for (size_t i = 0; i < route->parents_count; i++)
-        add_parent(&r, &route->parents[i], derived_map(a, parents, NULL));
     return status;
 }
 

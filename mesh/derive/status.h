@@ -1,4 +1,4 @@
-/* The `status` of a Gateway or route of the Kubernetes Gateway API, computed when it is read. */
+/* The `status` of a document of the Kubernetes Gateway API, computed when it is read. */
 #pragma once
 
 #include "mesh/derive/derive.h"
@@ -33,8 +33,8 @@ struct listening {
 /* What the documents of a derivation do not tell. All functions are required. */
 struct derive_facts {
     void *arg;
-    /* Is the host registered, or defined by a Service or ServiceEntry, with this port unless that is
-     * 0? `ns` is the route's. */
+    /* Is the host registered, or defined by a Service or ServiceEntry, with this port unless that
+     * is 0? `ns` is the route's. */
     bool (*has_service)(void *arg, struct str fqdn, struct str ns, uint32_t port);
     const struct credential *(*credential)(void *arg, struct str ns, struct str name); /* or NULL */
     /* The addresses of the connected hosts that a Gateway of Istio selects. Returns the count. */
@@ -43,7 +43,8 @@ struct derive_facts {
 };
 
 /* Return the value of `status` for the document of that kind, namespace and name: `conditions`,
- * `addresses` and `listeners` of a Gateway, or `parents` of a route. NULL for other documents. */
+ * `addresses` and `listeners` of a Gateway, `parents` of a route, `ancestors` of a policy, or
+ * `conditions` of a class. NULL for other documents. */
 struct node *derive_status(const struct derivation *d, const struct object_meta *m,
                            const struct derive_facts *facts, struct arena *a);
 

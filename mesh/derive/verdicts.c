@@ -1,5 +1,6 @@
 /* Which listeners take a route, and which backends it may use. */
 #include "mesh/derive/parts.h"
+#include "mesh/derive/references.h"
 
 /* ---- listeners ---- */
 
@@ -159,7 +160,9 @@ static struct str service_host(const struct derivation *d, struct str ns, struct
 struct str verdict_parent_host(const struct derivation *d, const struct object *route,
                                const struct gwapi_parent *service, struct arena *a)
 {
-    return service_host(d, verdict_namespace(route, service->ns), service->name, a);
+    const struct str *hosts = NULL;
+
+    return references_hosts(d, route, service, a, &hosts) ? hosts[0] : STR("");
 }
 
 /* ---- backends ---- */

@@ -52,7 +52,7 @@ double derivation_excess(const struct derivation *d); /* the sum of its routes; 
 /* These return NULL if there is none. */
 const struct source *derivation_source(const struct derivation *d, enum kind_id kind, struct str ns,
                                        struct str name);
-/* The documents of the six kinds, oldest first. */
+/* The documents of the Gateway API, oldest first. */
 const struct source *derivation_source_at(const struct derivation *d, size_t i);
 
 /* The namespace of a reference, which is the document's if it names none. */
@@ -76,6 +76,7 @@ bool verdict_permits(const struct derivation *d, const struct object *route,
                      const struct gwapi_backend *b);
 struct str verdict_backend_host(const struct derivation *d, const struct object *route,
                                 const struct gwapi_backend *b, struct arena *a);
+/* Of a ServiceEntry it is the first host, and empty if there is no such entry. */
 struct str verdict_parent_host(const struct derivation *d, const struct object *route,
                                const struct gwapi_parent *service, struct arena *a);
 

@@ -490,7 +490,7 @@ static void pass_by(const struct intake *in, const struct node *root,
     if (k && has_version(k, node_text(root, "apiVersion")))
         x->hint = STR("weft now supports this kind: to use it, name only the other kinds in "
                       "--skip-kinds");
-    if (!k && in->how->skipped && !in->how->is_for_deletion) {
+    if ((!k || k->id == KIND_BACKEND_TLS_POLICY) && in->how->skipped && !in->how->is_for_deletion) {
         struct skipped_document *s = ARENA_NEW(in->a, struct skipped_document);
 
         m.ns = node_text(root, "metadata.namespace");

@@ -1,6 +1,7 @@
 #include "mesh/kinds/destination_rule.h"
 
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/kinds.h"
 
 /* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
 /* clang-format off */
@@ -76,6 +77,15 @@ void merge_traffic_policy(const struct traffic_policy *p, uint16_t port, struct 
         out->tls = p->tls;
     if (p->outlier_detection)
         out->outlier = p->outlier_detection;
+}
+
+struct str destination_rule_backend_port(const struct object *o)
+{
+    const struct destination_rule *r = o->meta.kind->id == KIND_DESTINATION_RULE ? o->spec : NULL;
+
+    if (!r || !r->workload_selector || !r->traffic_policy || !r->traffic_policy->tls)
+        return STR_NONE;
+    return labels_get(&o->meta.annotations, STR(BACKEND_TLS_ANNOTATION));
 }
 
 /* ---- checks ---- */

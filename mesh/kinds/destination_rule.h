@@ -23,11 +23,18 @@ struct destination_rule {
     struct label_selector *workload_selector; /* client workloads; NULL: all */
 };
 
+/* Marks a rule that is derived from a BackendTLSPolicy. The value is a port's name, or "*". */
+#define BACKEND_TLS_ANNOTATION "weft/backend-tls"
+
+/* Return that value if `o` is such a rule, with a selector and TLS settings; otherwise nothing. */
+struct str destination_rule_backend_port(const struct object *o);
+
 /* The traffic policy settings that apply to one port of one subset. */
 struct blocks {
     const struct load_balancer *balance;
     const struct connection_pool *pool;
     const struct client_tls *tls;
+    const struct object *backend_rule; /* with BACKEND_TLS_ANNOTATION, if `tls` is from one */
     const struct retry_budget *budget;
     const struct tunnel_settings *tunnel;
     const struct outlier_detection *outlier;

@@ -34,6 +34,15 @@ struct gateway {
 /* Marks the documents that `weft publish` has written for one site. */
 #define SITE_LABEL "weft/site"
 
+/* A name without a dot would mean a service, so documents write the host "wiki" as "wiki.". Return
+ * such a host without its dot, and any other as it is. */
+static inline struct str gateway_host_name(struct str host)
+{
+    const struct str label = str_sub(host, 0, host.n - 1);
+
+    return str_ends(host, STR(".")) && !str_has(label, '.') && !str_has(label, '*') ? label : host;
+}
+
 bool gateway_is_scoped(const struct object *o);
 /* May the Gateway select gateways of that namespace? */
 bool gateway_reaches(const struct object *o, struct str ns);

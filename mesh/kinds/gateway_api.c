@@ -9,13 +9,12 @@ bool gwapi_is_core_group(struct str group)
     return group.n == 0 || str_eq(group, STR("core"));
 }
 
-/* In Istio's kinds, a name without a dot would mean a service of the namespace. */
 int gwapi_check_hostname(struct str s, struct err *err)
 {
     if (str_eq(s, STR("*")))
         return err_set(err, ERR_INVALID,
                        "\"*\" is not a host name: leave it out to serve every host");
-    if (common_check_full_host(s, err))
+    if (str_has(s, '.') ? common_check_full_host(s, err) : common_check_host(s, err))
         return -1;
     return common_check_name(str_starts(s, STR("*.")) ? str_sub(s, 2, s.n) : s, err);
 }

@@ -1,7 +1,6 @@
-/* The six kinds of the Kubernetes Gateway API (gateway.networking.k8s.io), release 1.6.
+/* The kinds of the Kubernetes Gateway API (gateway.networking.k8s.io), release 1.6.
  *
- * Flow:   gateway_api_gateway.c and gateway_api_route.c have the fields, and
- *         gateway_api_route_check.c the rules of a route. No proxy gets these documents:
+ * Flow:   the files gateway_api*.c have the fields and their rules. No proxy gets these documents:
  *         mesh/derive translates them into Istio's kinds.
  * Errors: what can never work is refused when the document is checked. The comments on members say
  *         what holds for a document that passed.
@@ -12,7 +11,8 @@
 
 #include "mesh/kinds/common.h"
 
-#define GWAPI_GROUP "gateway.networking.k8s.io"
+#define GWAPI_GROUP       "gateway.networking.k8s.io"
+#define GWAPI_ISTIO_GROUP "networking.istio.io" /* of ServiceEntry and Hostname */
 
 /* The label of the gateways that serve the Gateway of this name in their namespace. */
 #define GWAPI_GATEWAY_LABEL GWAPI_GROUP "/gateway-name"
@@ -99,6 +99,7 @@ struct gwapi_address {
 struct gwapi_infrastructure {
     const struct node *node;
     struct labels labels, annotations; /* without effect */
+    struct gwapi_ref *parameters;      /* likewise; NULL: none */
 };
 
 struct gwapi_validation {
@@ -126,8 +127,14 @@ struct gwapi_frontend {
     size_t per_port_count;
 };
 
+struct gwapi_backend_tls {
+    const struct node *node;
+    struct gwapi_ref *certificate; /* of any kind and namespace; NULL: none */
+};
+
 struct gwapi_gateway_tls {
     const struct node *node;
+    struct gwapi_backend_tls backend;
     struct gwapi_frontend *frontend; /* NULL: none */
 };
 
@@ -142,9 +149,15 @@ struct gwapi_gateway {
     struct gwapi_gateway_tls tls;
 };
 
+struct gwapi_class {
+    const struct node *node;
+    struct str controller, description;
+    struct gwapi_ref *parameters; /* NULL: none */
+};
+
 /* ---- routes ---- */
 
-/* A Gateway, or a Service: see gwapi_parent_is_service(). */
+/* A Gateway, a Service or a ServiceEntry: see gwapi_parent_is_service(). */
 struct gwapi_parent {
     const struct node *node;
     struct str group, kind, name, ns;
@@ -329,6 +342,38 @@ struct gwapi_grant {
     size_t to_count;
 };
 
+/* ---- BackendTLSPolicy ---- */
+
+enum gwapi_name_type { GWAPI_NAME_OF_HOST, GWAPI_NAME_IS_URI };
+
+/* Exactly the member that `type` names is given. */
+struct gwapi_server_name {
+    const struct node *node;
+    enum gwapi_name_type type;
+    struct str hostname, uri;
+};
+
+struct gwapi_server_check {
+    const struct node *node;
+    struct gwapi_ref *authorities; /* of any kind; none: those of the system */
+    size_t authorities_count;
+    struct str well_known, hostname;
+    struct gwapi_server_name *names;
+    size_t names_count;
+};
+
+struct gwapi_tls_policy {
+    const struct node *node;
+    /* Services and ServiceEntries, without `ns` and `port`. `section_name` is that of a port. */
+    struct gwapi_parent *targets;
+    size_t targets_count;
+    struct gwapi_server_check *validation; /* never NULL */
+};
+
+extern const struct schema gwapi_tls_policy_schema, gwapi_class_schema;
+void gwapi_tls_policy_validate(const struct check *c, const void *spec);
+void gwapi_class_validate(const struct check *c, const void *spec);
+
 extern const struct schema gwapi_gateway_schema, gwapi_http_route_schema, gwapi_grpc_route_schema,
     gwapi_tls_route_schema, gwapi_tcp_route_schema, gwapi_grant_schema;
 void gwapi_gateway_validate(const struct check *c, const void *spec);
@@ -344,9 +389,15 @@ bool gwapi_selector_uses(const struct gwapi_selector *s, struct str key);
 const struct gwapi_validation *gwapi_client_validation(const struct gwapi_gateway *g,
                                                        uint32_t port);
 
+static inline bool gwapi_parent_is_entry(const struct gwapi_parent *p)
+{
+    return str_eq(p->kind, STR("ServiceEntry"));
+}
+
+/* Is it a Service or a ServiceEntry, and so called inside the mesh? */
 static inline bool gwapi_parent_is_service(const struct gwapi_parent *p)
 {
-    return str_eq(p->kind, STR("Service"));
+    return str_eq(p->kind, STR("Service")) || gwapi_parent_is_entry(p);
 }
 
 /* Then `name` is a destination's host, and there is no `ns`. */

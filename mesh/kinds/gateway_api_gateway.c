@@ -180,8 +180,8 @@ static SCHEMA(frontend_schema, "FrontendTLSConfig", gwapi_frontend, frontend_fie
 static const struct field gateway_tls_fields[] = {
     {"frontend", FIELD_MESSAGE, SCHEMA_AT(gwapi_gateway_tls, frontend),
      .message = &frontend_schema, GWAPI_FREE, .meaning = "Certificates of clients."},
-    {"backend", FIELD_ANY,
-     SCHEMA_UNSUPPORTED("use tls with mode MUTUAL in a DestinationRule of the backend"),
+    {"backend", FIELD_EMBED, SCHEMA_AT(gwapi_gateway_tls, backend),
+     .message = &gwapi_backend_tls_schema, GWAPI_FREE_0_9,
      .meaning = "The gateway's certificate for backends."},
 };
 static SCHEMA(gateway_tls_schema, "GatewayTLSConfig", gwapi_gateway_tls, gateway_tls_fields);
@@ -210,10 +210,9 @@ static const struct field infrastructure_fields[] = {
      .meaning = "Without effect, and reported with a warning."},
     {"annotations", FIELD_LABELS, SCHEMA_AT(gwapi_infrastructure, annotations),
      .flags = FIELD_FREE_KEYS, GWAPI_FREE, .meaning = "Without effect, and reported with a warning."},
-    {"parametersRef", FIELD_ANY,
-     SCHEMA_UNSUPPORTED("weft deploys nothing; configure the gateway in its [gateway NAME] section "
-                        "of services.d"),
-     .meaning = "Settings of the deployment."},
+    {"parametersRef", FIELD_MESSAGE, SCHEMA_AT(gwapi_infrastructure, parameters),
+     .message = &gwapi_parameters_schema, GWAPI_FREE_0_9,
+     .meaning = "Without effect, and reported with a warning."},
 };
 static SCHEMA(infrastructure_schema, "GatewayInfrastructure", gwapi_infrastructure,
               infrastructure_fields);
@@ -491,6 +490,7 @@ void gwapi_gateway_validate(const struct check *c, const void *spec)
     if (unused->labels.count + unused->annotations.count > 0)
         WARN(c, unused->node,
              "infrastructure.labels and .annotations have no effect: weft deploys nothing");
+    gwapi_check_parameters(c, unused->parameters);
     check_addresses(c, g);
     if (g->tls.frontend)
         check_frontend(c, g);

@@ -413,9 +413,10 @@ static SCHEMA(connection_rule_schema, "RouteRule", gwapi_rule, connection_rule_f
 
 static const struct field parent_fields[] = {
     {"group", FIELD_STRING, SCHEMA_AT(gwapi_parent, group), SCHEMA_DEFAULT(GWAPI_GROUP),
-     .flags = FIELD_KEEPS_EMPTY, GWAPI_FREE, .meaning = "API group; \"\" for a Service."},
+     .flags = FIELD_KEEPS_EMPTY, GWAPI_FREE,
+     .meaning = "API group; \"\" for a Service, " GWAPI_ISTIO_GROUP " for a ServiceEntry."},
     {"kind", FIELD_STRING, SCHEMA_AT(gwapi_parent, kind), SCHEMA_DEFAULT("Gateway"), GWAPI_FREE,
-     .meaning = "Gateway, or Service for calls to that service inside the mesh."},
+     .meaning = "Gateway; or Service or ServiceEntry, for calls to it inside the mesh."},
     {"name", FIELD_STRING, SCHEMA_AT(gwapi_parent, name), .flags = FIELD_REQUIRED,
      .check = common_check_name, GWAPI_BY_KIND, .meaning = "Name of the Gateway or the service."},
     {"namespace", FIELD_STRING, SCHEMA_AT(gwapi_parent, ns), .check = common_check_label,

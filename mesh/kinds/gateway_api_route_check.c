@@ -121,13 +121,19 @@ static void check_match(const struct check *c, const struct gwapi_match *m)
 
 /* ---- backends ---- */
 
+/* As a destination, such a name would mean a service of the Gateway's namespace. */
+static int check_short_host(struct str s, struct err *err)
+{
+    return common_check_host(s, err) ? -1 : common_check_full_host(s, err);
+}
+
 static void check_backend(const struct check *c, const struct gwapi_backend *b)
 {
     if (gwapi_is_core_group(b->group) && str_eq(b->kind, STR("Service"))) {
         check_text(c, b->node, "name", common_check_label, b->name);
-    } else if (str_eq(b->group, STR("networking.istio.io")) && gwapi_backend_is_hostname(b)) {
-        check_text(c, b->node, "name",
-                   str_has(b->name, '.') ? common_check_host : gwapi_check_hostname, b->name);
+    } else if (str_eq(b->group, STR(GWAPI_ISTIO_GROUP)) && gwapi_backend_is_hostname(b)) {
+        check_text(c, b->node, "name", str_has(b->name, '.') ? common_check_host : check_short_host,
+                   b->name);
         if (b->ns.n > 0)
             FAIL(c, check_member(b->node, "namespace"), FIND_VALUE, "a Hostname has no namespace");
     } else {
@@ -312,6 +318,17 @@ static void check_rule(const struct check *c, const struct gwapi_rule *r)
     }
 }
 
+void gwapi_check_service(const struct check *c, const struct gwapi_parent *p)
+{
+    const bool is_entry = gwapi_parent_is_entry(p);
+
+    if (is_entry ? !str_eq(p->group, STR(GWAPI_ISTIO_GROUP)) : !gwapi_is_core_group(p->group))
+        FAIL(c, check_member(p->node, "group"), FIND_VALUE, "a %.*s needs group: %s",
+             STR_ARG(p->kind), is_entry ? GWAPI_ISTIO_GROUP : "\"\"");
+    else if (!is_entry)
+        check_text(c, p->node, "name", common_check_label, p->name);
+}
+
 static void check_parent(const struct check *c, const struct gwapi_parent *p)
 {
     if (str_eq(p->group, STR(GWAPI_GROUP)) && str_eq(p->kind, STR("Gateway")))
@@ -319,18 +336,16 @@ static void check_parent(const struct check *c, const struct gwapi_parent *p)
     if (!gwapi_parent_is_service(p))
         FAIL(c, check_member(p->node, "kind"), FIND_UNSUPPORTED,
              "a parent of kind \"%.*s\" in the group \"%.*s\" is not supported: use a Gateway "
-             "of " GWAPI_GROUP " or a Service; for a ServiceEntry, write a VirtualService",
+             "of " GWAPI_GROUP ", a Service or a ServiceEntry",
              STR_ARG(p->kind), STR_ARG(p->group));
-    else if (!gwapi_is_core_group(p->group))
-        FAIL(c, check_member(p->node, "group"), FIND_VALUE, "a Service needs group: \"\"");
     else if (p->section_name.n > 0)
         FAIL(c, check_member(p->node, "sectionName"), FIND_UNSUPPORTED,
-             "sectionName is not supported for a Service: use port");
+             "sectionName is not supported for a %.*s: use port", STR_ARG(p->kind));
     else
-        check_text(c, p->node, "name", common_check_label, p->name);
+        gwapi_check_service(c, p);
 }
 
-static bool is_same_parent(const struct gwapi_parent *a, const struct gwapi_parent *b)
+bool gwapi_is_same_parent(const struct gwapi_parent *a, const struct gwapi_parent *b)
 {
     return str_eq(a->kind, b->kind) && str_eq(a->name, b->name) && str_eq(a->ns, b->ns) &&
            str_eq(a->section_name, b->section_name) && a->port == b->port;
@@ -345,7 +360,7 @@ static void check_parents(const struct check *c, const struct gwapi_route *r)
 
         check_parent(c, p);
         has_gateway = has_gateway || !gwapi_parent_is_service(p);
-        while (!is_same_parent(first, p))
+        while (!gwapi_is_same_parent(first, p))
             first++;
         if (first != p)
             FAIL(c, p->node, FIND_VALUE, "this parent is given twice");

@@ -156,6 +156,12 @@ static const struct kind kinds[KIND_COUNT] = {
     [KIND_REFERENCE_GRANT] = {KIND_REFERENCE_GRANT, "ReferenceGrant", "referencegrant", "referencegrants", {"refgrant"}, GATEWAY_API, true, &gwapi_grant_schema, FIELD_BUILT,
         gwapi_grant_validate,
         "Lends services of this namespace to the routes of others, and certificates to their Gateways."},
+    [KIND_BACKEND_TLS_POLICY] = {KIND_BACKEND_TLS_POLICY, "BackendTLSPolicy", "backendtlspolicy", "backendtlspolicies", {"btlspolicy"}, GATEWAY_API, true, &gwapi_tls_policy_schema, FIELD_BUILT,
+        gwapi_tls_policy_validate,
+        "Makes Gateways call a backend with TLS, and says how they verify it."},
+    [KIND_GATEWAY_CLASS] = {KIND_GATEWAY_CLASS, "GatewayClass", "gatewayclass", "gatewayclasses", {"gc"}, GATEWAY_API, false, &gwapi_class_schema, FIELD_BUILT,
+        gwapi_class_validate,
+        "A class of Gateways; they are served whether or not there is a document."},
 };
 
 /* clang-format on */
@@ -262,8 +268,6 @@ const char *kind_refused(struct str name)
         {"ConfigMap", NO_CLUSTER "; files on the hosts do this. What Istio's own has under mesh and meshNetworks is the spec of a MeshConfig and of MeshNetworks"},
         {"Ingress", NO_CLUSTER "; use a Gateway and a VirtualService"},
         {"IngressClass", NO_CLUSTER "; use a Gateway and a VirtualService"},
-        {"BackendTLSPolicy", "use tls in a DestinationRule"},
-        {"GatewayClass", "gatewayClassName chooses nothing here; leave it out"},
         {"ListenerSet", "write its listeners into the Gateway"},
         {"UDPRoute", "the mesh carries TCP only; leave it out"},
         {"Endpoints", NO_CLUSTER "; use WorkloadEntry documents"},

@@ -37,13 +37,15 @@ enum kind_id {
     KIND_GRPC_ROUTE,
     KIND_TLS_ROUTE,
     KIND_TCP_ROUTE,
-    KIND_REFERENCE_GRANT, /* struct gwapi_grant */
+    KIND_REFERENCE_GRANT,    /* struct gwapi_grant */
+    KIND_BACKEND_TLS_POLICY, /* struct gwapi_tls_policy */
+    KIND_GATEWAY_CLASS,      /* struct gwapi_class */
     KIND_COUNT,
 };
 
 static inline bool kind_is_gateway_api(enum kind_id id)
 {
-    return id >= KIND_KUBERNETES_GATEWAY && id <= KIND_REFERENCE_GRANT;
+    return id >= KIND_KUBERNETES_GATEWAY && id <= KIND_GATEWAY_CLASS;
 }
 
 static inline bool kind_is_route(enum kind_id id)

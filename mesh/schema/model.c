@@ -49,10 +49,10 @@ struct str model_fqdn(struct arena *a, struct str host, struct str ns, struct st
     struct addr ip;
     struct str name = arena_lower(a, host);
 
-    /* One trailing dot is legal in a name and means nothing to a matcher. */
+    /* One trailing dot means nothing to a matcher, but a name that has it is complete. */
     if (name.n > 1 && name.p[name.n - 1] == '.')
         name.n--;
-    if (name.n == 0 || str_has(name, '.') || str_has(name, '*') || addr_parse_ip(name, &ip))
+    if (name.n == 0 || str_has(host, '.') || str_has(name, '*') || addr_parse_ip(name, &ip))
         return name;
     return arena_printf(a, "%.*s.%.*s.svc.%.*s", STR_ARG(name), STR_ARG(ns), STR_ARG(domain));
 }

@@ -11,13 +11,12 @@ Namespaces and the kinds of the Gateway API go to weft's API unchanged, and weft
     Secret, ConfigMap   a Credential, if it holds a certificate
     Service             applied without its UDP ports
     EndpointSlice       its Service selects the hosts that have these addresses
-
-The suite begins by reading a GatewayClass. weft has none, so that one is made up here.
 """
 
 import base64
 import json
 import pathlib
+import re
 import select
 import subprocess
 from typing import Any
@@ -28,12 +27,9 @@ from mesh import PATIENCE, Failed, Host, Mesh
 Json = dict[str, Any]
 Key = tuple[str, str, str]  # kind, namespace, name
 
-CLASS = {
-    "metadata": {"name": "weft"},
-    "spec": {"controllerName": "weft/gateway"},
-    "status": {"conditions": [{"type": "Accepted", "status": "True", "reason": "Accepted"}]},
-}
-WITH_STATUS = ("Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute")
+CLASS = {"metadata": {"name": "weft"}, "spec": {"controllerName": "weft/gateway"}}
+WITH_STATUS = ("GatewayClass", "Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "BackendTLSPolicy")
+VOLUMES = re.compile(r"/etc/(secret|configmap)-volume")
 SECTION_NAME_BYTES = 49  # in services.d
 GATEWAY_LABEL = "gateway.networking.k8s.io/gateway-name"
 POD = "-x-0"  # the suite finds a pod's Deployment by removing two parts of its name
@@ -94,7 +90,7 @@ def observed(status: Any, generation: int) -> Any:
 def path_of(document: Json) -> str:
     kind, metadata = document["kind"], document["metadata"]
     kind = "KubernetesGateway" if kind == "Gateway" else kind
-    return f"/v1/namespaces/{metadata['namespace']}/{kind.lower()}/{metadata['name']}"
+    return f"/v1/namespaces/{metadata.get('namespace', 'default')}/{kind.lower()}/{metadata['name']}"
 
 
 def add_gateway(key: Key, host: Host) -> dict[str, str]:
@@ -112,10 +108,11 @@ class Cluster:
 
     def __init__(self, mesh: Mesh) -> None:
         self.mesh, self.programs = mesh, programs()
-        self.objects: dict[Key, Json] = {("GatewayClass", "", "weft"): CLASS}
+        self.objects: dict[Key, Json] = {}
         self.generations: dict[Key, int] = {}
         self.hosts: dict[Key, Host] = {}
         self.is_settled = True
+        self._store(("GatewayClass", "", "weft"), CLASS)
 
     def get(self, key: Key, _: Json) -> Json:
         self._stored(key)
@@ -181,6 +178,8 @@ class Cluster:
         # An object that a test has built in Go has no apiVersion or kind. Drop what _view() has added.
         o = {"apiVersion": "gateway.networking.k8s.io/v1" if key[0] in WITH_STATUS else "v1", "kind": key[0], **o}
         o = merged(o, {"status": None, "metadata": {"generation": None}})
+        if key[0] == "ConfigMap" and key in self.objects and not credential(key[0], o):
+            self._send(credential(key[0], self.objects[key]), "?delete=true")
         self._send(self._translated(key, o))
         self.generations[key] = self.generations.get(key, 0) + (o.get("spec") != self.objects.get(key, {}).get("spec"))
         self.objects[key] = o
@@ -244,17 +243,22 @@ class Cluster:
         """Start and register its program. Returns the labels that the host's token must grant."""
         pod, port, echo = self.objects[key]["spec"]["template"], 3000, self.programs / "echo-basic"
         container, labels = pod["spec"]["containers"][0], pod["metadata"]["labels"]
-        env = {e["name"]: e.get("value", "").replace("/etc/secret-volume", ".") for e in container.get("env", [])}
+        env = {e["name"]: VOLUMES.sub(".", e.get("value", "")) for e in container.get("env", [])}
         env.update(POD_NAME=key[2] + POD, NAMESPACE=key[1])
         for volume in (v["secret"] for v in pod["spec"].get("volumes", []) if "secret" in v):
             for item in volume["items"]:
                 secret = self.objects["Secret", key[1], volume["secretName"]]
                 (host.dir / item["path"]).write_text(decoded(secret, item["key"]))
+        for volume in (v["configMap"] for v in pod["spec"].get("volumes", []) if "configMap" in v):
+            for item in volume["items"]:
+                texts = self.objects["ConfigMap", key[1], volume["name"]]["data"]
+                (host.dir / item["path"]).write_text(texts[item["key"]])
         if "echo-advanced" in container["image"]:  # Istio's echo server, which is not in the module
             host.start("grpc", echo, env={**env, "GRPC_ECHO_SERVER": "1", "HTTP_PORT": "7070"})
             env["HTTP_PORT"] = str(port := 8080)
         host.apps["echo"] = host.start("echo", "bash", "-c", WITH_TIMES, echo, env=env)
-        host.service(f"pod-{key[2]}", port, namespace=key[1], **{f"label_{k}": v for k, v in labels.items()})
+        name = f"pod-{key[2]}"[: SECTION_NAME_BYTES - len("service ")]
+        host.service(name, port, namespace=key[1], **{f"label_{k}": v for k, v in labels.items()})
         return dict(labels)
 
 

@@ -186,6 +186,8 @@ NEEDS = by_names(
         "kinds": lambda i: {"kind": "HTTPRoute"},
         "KubernetesGateway.addresses": lambda i: {"value": address(i)},
         "validation": lambda i: {"caCertificateRefs": [{}]},
+        "BackendTLSPolicy.targetRefs": lambda i: {"name": f"n{i}"},
+        "validation.subjectAltNames": lambda i: {"type": "Hostname", "hostname": host(i)},
         "caCertificateRefs": lambda i: {"group": "", "kind": "ConfigMap", "name": f"n{i}"},
         "perPort": lambda i: {"port": 9000 + i},
         "parentRefs": lambda i: {"name": f"g{i}" if i else "public"},

@@ -79,7 +79,8 @@ static struct node *failover_rule(struct arena *a, const struct node *entry)
     return rule;
 }
 
-/* Return the entries, each followed by its rule if it needs one and that is asked for. */
+/* Return the entries, each followed by its rule if it needs one and that is asked for, and then the
+ * routes. */
 static struct node *list_documents(const struct args *a, struct call *c, const struct node *entries)
 {
     struct node *all = node_new(&c->arena, NODE_LIST);
@@ -94,6 +95,8 @@ static struct node *list_documents(const struct args *a, struct call *c, const s
         else
             lacks_rule = true;
     }
+    for (const struct node *n = node_first(c->root, "routes"); n; n = n->next)
+        node_append(all, node_copy(&c->arena, n));
     if (lacks_rule)
         fprintf(stderr, "weft: note: without --failover, pods keep sending TCP connections to a "
                         "gateway that is down\n");
@@ -162,9 +165,10 @@ static const struct flag flags[] = {
 const struct command export_istio_command = {
     "export istio",
     "[flags]",
-    "Write ServiceEntries by which a cluster with Istio calls this mesh.",
+    "Write ServiceEntries and routes by which a cluster with Istio calls this mesh.",
     "The entries lead to this mesh's gateways with AUTO_PASSTHROUGH. A service that none of them\n"
-    "reaches is named and left out, and the exit code is 1.\n"
+    "reaches is named and left out, and the exit code is 1. The same holds for a route of the\n"
+    "Gateway API with such a backend.\n"
     "\n"
     "  weft export istio -n shop --failover | kubectl apply -f -\n"
     "  weft export istio --roots",

@@ -477,6 +477,7 @@ POST /v1/explain:
 GET /v1/export/istio:
   200:
     items: ServiceEntry[]
+    routes: Document[]
     problems: string[]
     caCertificates:
       - trustDomains: string[]

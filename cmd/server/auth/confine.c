@@ -631,6 +631,9 @@ static void check_document(struct confine_review *r)
     case KIND_TCP_ROUTE:
         review_check_route(r);
         break;
+    case KIND_BACKEND_TLS_POLICY:
+        review_check_backend_policy(r);
+        break;
     case KIND_NAMESPACE:
         review_check_namespace(r, false);
         break;
@@ -674,6 +677,7 @@ static void check_document(struct confine_review *r)
     case KIND_MESH_NETWORKS:
     case KIND_IDENTITY_PROVIDER:
     case KIND_PROXY_CONFIG:
+    case KIND_GATEWAY_CLASS:
     case KIND_COUNT:
         review_refuse(r, STR("this kind"), "configures the mesh or its agents");
         return;
@@ -709,7 +713,9 @@ static void check_object(struct editor *e, const struct object *o, bool is_delet
     struct confine_review r = {.editor = e, .object = o, .findings = f};
     struct str ns = object_namespace(&o->meta);
 
-    if (!editor_owns(e, ns)) {
+    if (ns.n == 0) {
+        review_refuse(&r, STR("this kind"), "belongs to no namespace");
+    } else if (!editor_owns(e, ns)) {
         review_refuse(&r, arena_printf(&e->arena, "the namespace %.*s", STR_ARG(ns)),
                       arena_printf(&e->arena, "is not among those of the credential (%.*s)",
                                    STR_ARG(e->limits->namespaces))

@@ -10,6 +10,7 @@
 #include "mesh/expr/match.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/gateway_api.h"
+#include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/virtual_service.h"
 #include "store/records/registry.h"
 
@@ -166,6 +167,61 @@ void review_check_hostnames(const struct confine_review *r)
 
 /* ---- routes ---- */
 
+/* The stored ServiceEntry of a parent or target, or NULL. An editor's later version has its own
+ * check, and what is derived reaches no further than the entry. */
+static const struct service_entry *entry_of(const struct confine_review *r,
+                                            const struct gwapi_parent *p)
+{
+    const struct object_meta m = {
+        .kind = kind_get(KIND_SERVICE_ENTRY), .ns = namespace_of(r, p->ns), .name = p->name};
+    const struct object *o =
+        gwapi_parent_is_entry(p) ? validate_index_find(r->editor->limits->stored, &m) : NULL;
+
+    return o ? o->spec : NULL;
+}
+
+static bool is_exported_to_others(const struct confine_review *r, const struct service_entry *e)
+{
+    bool is_exported = e->export_to_count == 0;
+
+    for (size_t i = 0; i < e->export_to_count; i++) {
+        const struct str ns = e->export_to[i];
+
+        is_exported |=
+            !str_eq(ns, STR("~")) &&
+            (str_eq(ns, STR("*")) ||
+             !editor_owns_callers(r->editor, str_eq(ns, STR(".")) ? r->object->meta.ns : ns));
+    }
+    return is_exported;
+}
+
+/* `is_obeyed` tells whether callers of other namespaces obey the document for this service. */
+static void check_service(const struct confine_review *r, const char *field,
+                          const struct gwapi_parent *p, bool is_obeyed)
+{
+    const struct service_entry *e = entry_of(r, p);
+    const struct str host = service_host(r, p->name, p->ns);
+    const struct str *hosts = e ? e->hosts : &host;
+    const size_t count = e ? e->hosts_count : !gwapi_parent_is_entry(p);
+
+    review_check_trusted_hosts(r, hosts, count);
+    if (is_obeyed && gwapi_parent_is_entry(p) &&
+        !str_eq(namespace_of(r, p->ns), r->object->meta.ns))
+        review_refuse(
+            r, str_from(field),
+            "is a ServiceEntry of another namespace, in a route that other namespaces obey");
+    for (size_t i = 0; is_obeyed && (!e || is_exported_to_others(r, e)) && i < count; i++)
+        require_own_service(r, field, hosts[i]);
+}
+
+void review_check_backend_policy(struct confine_review *r)
+{
+    const struct gwapi_tls_policy *p = r->object->spec;
+
+    for (size_t i = 0; i < p->targets_count; i++)
+        check_service(r, "targetRef", &p->targets[i], true);
+}
+
 /* Do callers of other namespaces obey it for this parent? A route for a Service of another
  * namespace applies only to the callers of its own. */
 static bool is_public(const struct confine_review *r, const struct gwapi_parent *p)
@@ -195,15 +251,12 @@ void review_check_route(struct confine_review *r)
     r->is_private = true;
     for (size_t i = 0; i < route->parents_count; i++) {
         const struct gwapi_parent *p = &route->parents[i];
-        const struct str host = service_host(r, p->name, p->ns);
 
         r->is_private &= !is_public(r, p);
         if (!gwapi_parent_is_service(p))
             continue;
-        review_check_trusted_hosts(r, &host, 1);
         is_for_callers |= is_public(r, p);
-        if (is_public(r, p))
-            require_own_service(r, "parentRef", host);
+        check_service(r, "parentRef", p, is_public(r, p));
     }
     for (size_t i = 0; i < route->rules_count; i++) {
         const struct gwapi_rule *rule = &route->rules[i];

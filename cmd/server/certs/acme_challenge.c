@@ -30,7 +30,7 @@ static struct str without_namespace(struct str host)
     struct str ns;
 
     (void)str_cut(&host, '/', &ns); /* most have none */
-    return host;
+    return gateway_host_name(host);
 }
 
 /* `s` is a server of `gateway`. */

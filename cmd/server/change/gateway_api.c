@@ -18,7 +18,7 @@ struct derivation *gateway_api_derive(const struct change *x)
     for (size_t i = 0; i < x->objects.count; i++) {
         if (writes_gateway(x, i))
             return derive_change(publish_derivation(x->to->server->publish), &x->objects,
-                                 x->deletion_count);
+                                 x->deletion_count, NULL, NULL);
     }
     return NULL;
 }

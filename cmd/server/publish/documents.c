@@ -158,7 +158,7 @@ static void retire(struct documents *d, struct document *old)
     d->replaced = old;
     if (!old->object)
         return;
-    d->needs_deriving |= derive_reads(old->object->meta.kind);
+    d->needs_deriving |= derivation_reads(d->derivation, &old->object->meta);
     at = position_of(d, old->object);
     d->count--;
     memmove(&d->all[at], &d->all[at + 1], (d->count - at) * sizeof(struct object *));
@@ -174,7 +174,7 @@ static void insert(struct documents *d, struct document *new)
         retire(d, old);
     if (!new->object)
         return;
-    d->needs_deriving |= derive_reads(new->object->meta.kind);
+    d->needs_deriving |= derivation_reads(d->derivation, &new->object->meta);
     ARRAY_RESERVE(d->all, d->count, d->cap);
     at = position_of(d, new->object);
     memmove(&d->all[at + 1], &d->all[at], (d->count - at) * sizeof(struct object *));

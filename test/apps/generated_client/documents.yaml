@@ -194,3 +194,15 @@ metadata: {name: books, namespace: store}
 spec:
   from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: default}]
   to: [{group: "", kind: Service}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: BackendTLSPolicy
+metadata: {name: archive, namespace: store}
+spec:
+  targetRefs: [{group: "", kind: Service, name: archive}]
+  validation: {hostname: archive.example.test, wellKnownCACertificates: System}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: istio}
+spec: {controllerName: istio.io/gateway-controller}

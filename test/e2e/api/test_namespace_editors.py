@@ -85,6 +85,7 @@ HOST_VARIABLE = {"url": WASM, "vmConfig": {"env": [{"name": "A", "valueFrom": "H
 SUBNET = {"destinationSubnets": ["10.0.0.0/8"]}
 TO_HOSTNAME = {"backendRefs": [{"group": "networking.istio.io", "kind": "Hostname", "name": VAULT, "port": 8080}]}
 MIRROR = {"type": "RequestMirror", "requestMirror": {"backendRef": gw.reference("bank/vault", port=8080)}}
+BY_SYSTEM = {"hostname": "web.test", "wellKnownCACertificates": "System"}
 GRANT = {
     "from": [{"group": gw.GROUP, "kind": "HTTPRoute", "namespace": "bank"}],
     "to": [{"group": "", "kind": "Service"}],
@@ -180,6 +181,8 @@ REFUSED = [
     (doc("TrafficExtension", {"lua": LUA}), "spec.lua"),
     (doc("Credential", {"acme": {"directory": "https://acme.test/", "hosts": ["bank.test"]}}), "spec.acme"),
     (gw.gateway("shop/side", gw.listener()), "its ports"),
+    (gw.document("GatewayClass", "shop/x", {"controllerName": "a.test/b"}), "belongs to no namespace"),
+    (gw.route("default/x", gw.reference("shop/x", group="networking.istio.io", kind="ServiceEntry"), ""), "parentRef"),
     (gw.route("shop/x", SHARED, ""), "spec.hostnames"),
     (gw.route("shop/x", SHARED, "shop.test", TO_HOSTNAME), f"backendRef: {VAULT}"),
     (gw.route("shop/x", gw.service("web"), "", gw.rule("bank/vault")), f"backendRef: {VAULT}"),
@@ -217,6 +220,7 @@ ALLOWED = [
     *[gw.route("shop/x", SHARED, "shop.test", kind=kind) for kind in ("HTTPRoute", "GRPCRoute", "TLSRoute")],
     gw.route("shop/x", gw.service("web"), "", kind="TCPRoute"),
     gw.document("ReferenceGrant", "shop/x", GRANT),
+    gw.document("BackendTLSPolicy", "shop/x", {"targetRefs": [{"name": "web"}], "validation": BY_SYSTEM}),
 ]
 
 

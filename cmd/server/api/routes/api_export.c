@@ -1,5 +1,6 @@
 /* /v1/export/istio: the services of this mesh as ServiceEntries for a cluster with Istio, whose
  * sidecars reach them through this mesh's gateways with AUTO_PASSTHROUGH. */
+#include "cmd/server/api/routes/export_routes.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/catalog.h"
@@ -289,7 +290,7 @@ static void write_entry(const struct exporter *x, const struct service *s, struc
     json_cstr(w, "apiVersion", "networking.istio.io/v1");
     json_cstr(w, "kind", "ServiceEntry");
     json_object(w, "metadata");
-    json_strf(w, "name", "weft-%.*s", STR_ARG(s->name));
+    json_strf(w, "name", EXPORT_PREFIX "%.*s", STR_ARG(s->name));
     json_str(w, "namespace", s->ns);
     json_object(w, "labels");
     json_cstr(w, "app.kubernetes.io/managed-by", "weft");
@@ -316,28 +317,36 @@ static void write_entry(const struct exporter *x, const struct service *s, struc
 void api_export_istio(struct api_call *c)
 {
     const struct exporter x = export_of(c->server->publish, &c->arena);
-    struct str *problems = ARENA_ARRAY(&c->arena, x.all->service_count + 1, struct str);
+    struct node *problems = node_new(&c->arena, NODE_LIST);
+    struct node *routes = node_new(&c->arena, NODE_LIST);
     struct json_writer *w = api_begin(c);
     struct str ns = STR_NONE;
-    size_t problem_count = 0;
+    struct map exported = {0};
 
     (void)reply_query(c->r, STR("namespace"), &c->arena, &ns); /* none: all */
     json_array(w, "items");
     for (size_t i = 0; i < x.all->service_count; i++) {
-        const struct service *s = x.all->services[i];
+        struct service *s = x.all->services[i];
         const char *why;
 
         if ((ns.n > 0 && !str_eq(ns, s->ns)) || !runs_in(s, STR_NONE) || is_private(&x, s))
             continue;
         why = obstacle(&x, s);
-        if (why)
-            problems[problem_count++] =
+        if (why) {
+            const struct str text =
                 arena_printf(&c->arena, "%.*s is left out: %s", STR_ARG(s->fqdn), why);
-        else
-            write_entry(&x, s, w);
+
+            node_append(problems, node_string(&c->arena, text));
+            continue;
+        }
+        write_entry(&x, s, w);
+        map_put(&exported, s->fqdn, s);
     }
     json_end(w);
-    json_strs(w, "problems", problems, problem_count);
+    export_routes(c, &exported, ns, routes, problems);
+    map_done(&exported);
+    json_node(w, "routes", routes);
+    json_node(w, "problems", problems);
     json_array(w, "caCertificates");
     json_object(w, NULL);
     json_strs(w, "trustDomains", &x.all->trust_domain, 1);

@@ -143,7 +143,7 @@ static bool is_reference(const struct description *d, const struct object *route
         return false;
     if (str_eq(kind, STR("Service")))
         return d->of.service && str_eq(name, d->of.name);
-    for (size_t i = 0; i < d->of.instance_count; i++) {
+    for (size_t i = 0; str_eq(kind, STR("Gateway")) && i < d->of.instance_count; i++) {
         const struct labels selector = {&(struct label){STR(GWAPI_GATEWAY_LABEL), name}, 1};
 
         if (entitlement_selects_gateway(&d->of.instances[i]->service, d->of.ns, &selector))

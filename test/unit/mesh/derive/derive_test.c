@@ -242,7 +242,7 @@ TEST(a_change_keeps_the_documents_of_other_hosts)
     derived_init(&x, EDGE(OPEN_HTTP) ROUTE("shop", "a", AT_EDGE HOST("a.test"))
                          ROUTE("shop", "b", AT_EDGE HOST("b.test")));
     derived_parse(&change, ROUTE("shop", "c", AT_EDGE HOST("b.test")));
-    after = derive_change(x.d, &change.objects, 0);
+    after = derive_change(x.d, &change.objects, 0, NULL, NULL);
     CHECK(virtual_service_for(after, "a.test") == virtual_service_for(x.d, "a.test"));
     derivation_free(x.d);
     x.d = after;

@@ -20,8 +20,13 @@
 #define BESIDE_HTTP(text)                                                                          \
     DOC(API, "Gateway",                                                                            \
         GATEWAY_HEAD "  listeners: [{name: a, port: 80, protocol: HTTP},\n    {" text "}]\n")
-#define ROUTE(text)  DOC(API, "HTTPRoute", "  rules:\n  - {}\n  " text "\n")
-#define GRANT(text)  DOC(API, "ReferenceGrant", "  from:\n  - " ROUTES_OF_BANK "\n  " text "\n")
+#define ROUTE(text) DOC(API, "HTTPRoute", "  rules:\n  - {}\n  " text "\n")
+#define GRANT(text) DOC(API, "ReferenceGrant", "  from:\n  - " ROUTES_OF_BANK "\n  " text "\n")
+#define BACKEND_CHECK(text)                                                                        \
+    DOC(API, "BackendTLSPolicy", "  targetRefs:\n  - {name: a}\n  validation: {" text "}\n")
+#define TARGETS(text)                                                                              \
+    DOC(API, "BackendTLSPolicy", "  validation:\n    {" BY_SYSTEM "}\n  targetRefs: [" text "]\n")
+#define BY_SYSTEM    "hostname: a, wellKnownCACertificates: System"
 #define RULE(text)   RULE_OF("HTTPRoute", text)
 #define MATCH(text)  RULE("matches: [{" text "}]")
 #define FILTER(text) RULE("filters: [" text "]")
@@ -101,7 +106,6 @@ TEST(gateways_that_cannot_work_are_refused_at_their_line)
         {BESIDE_HTTP("name: a, port: 81, protocol: HTTP"), FIND_VALUE, "named \"a\""},
         {BESIDE_HTTP("name: b, port: 80, protocol: HTTP"), FIND_VALUE, "same port and hostname"},
         {BESIDE_HTTP("name: b, port: 80, protocol: TCP"), FIND_VALUE, "another protocol"},
-        {GATEWAY("infrastructure: {parametersRef: {name: a}}"), FIND_UNSUPPORTED, "[gateway NAME]"},
         {GATEWAY("allowedListeners: {namespaces: {from: All}}"), FIND_UNSUPPORTED, "ListenerSet"},
         {GATEWAY("defaultScope: All"), FIND_UNSUPPORTED, "parentRefs"},
         {GATEWAY("addresses: [{value: 10.0.0.1}, {value: 10.0.0.2}]"), FIND_UNSUPPORTED, "several"},
@@ -129,8 +133,12 @@ TEST(tls_that_cannot_work_is_refused_at_its_line)
              MODE("SIMPLE"))) "  tls: {frontend: {default: "
                               "{validation: {caCertificateRefs: [{name: a}]}}}}\n",
          FIND_ONEOF, "demands client certificates"},
-        {GATEWAY("tls: {backend: {clientCertificateRef: {name: a}}}"), FIND_UNSUPPORTED,
-         "DestinationRule"},
+        {BACKEND_CHECK("hostname: a"), FIND_ONEOF, "either caCertificateRefs"},
+        {BACKEND_CHECK(BY_SYSTEM ", caCertificateRefs: [{name: a}]"), FIND_ONEOF, "either"},
+        {BACKEND_CHECK("wellKnownCACertificates: System, hostname: '*.a'"), FIND_VALUE, "one host"},
+        {BACKEND_CHECK(BY_SYSTEM ", subjectAltNames: [{type: URI}]"), FIND_REQUIRED, "needs uri"},
+        {BACKEND_CHECK(BY_SYSTEM ", subjectAltNames: [{type: URI, uri: 'a://b *'}]"), FIND_VALUE,
+         "not a URI"},
         {GATEWAY("tls: {frontend: {default: {}, perPort: [{port: 443, tls: {}}, "
                  "{port: 443, tls: {}}]}}"),
          FIND_VALUE, "twice"},
@@ -148,8 +156,9 @@ TEST(tls_that_cannot_work_is_refused_at_its_line)
 TEST(references_that_cannot_work_are_refused_at_their_line)
 {
     static const struct row rows[] = {
-        {ROUTE("parentRefs: [{group: networking.istio.io, kind: ServiceEntry, name: a}]"),
-         FIND_UNSUPPORTED, "write a VirtualService"},
+        {ROUTE("parentRefs: [{kind: ServiceEntry, name: a}]"), FIND_VALUE, "networking.istio.io"},
+        {TARGETS("{kind: Gateway, name: a}"), FIND_UNSUPPORTED, "use a Service"},
+        {TARGETS("{name: a}, {name: a}"), FIND_VALUE, "given twice"},
         {ROUTE("parentRefs: [{kind: ListenerSet, name: a}]"), FIND_UNSUPPORTED, "ListenerSet"},
         {ROUTE("parentRefs: [{group: networking.istio.io, name: a}]"), FIND_UNSUPPORTED, "parent"},
         {ROUTE("parentRefs: [{kind: Service, name: a}]"), FIND_VALUE, "group: \"\""},
@@ -237,10 +246,8 @@ TEST(filters_that_cannot_work_are_refused_at_their_line)
 
 TEST(other_kinds_and_classes_are_refused_by_name)
 {
-    CHECK_REFUSED(DOC(API, "GatewayClass", ""), FIND_UNSUPPORTED, 2, "leave it out");
     CHECK_REFUSED(DOC(API, "UDPRoute", ""), FIND_UNSUPPORTED, 2, "TCP only");
     CHECK_REFUSED(DOC(API, "ListenerSet", ""), FIND_UNSUPPORTED, 2, "into the Gateway");
-    CHECK_REFUSED(DOC(API, "BackendTLSPolicy", ""), FIND_UNSUPPORTED, 2, "DestinationRule");
     CHECK_REFUSED(DOC("gateway.networking.x-k8s.io/v1alpha1", "XMesh", ""), FIND_UNSUPPORTED, 2,
                   "XMesh");
     CHECK_REFUSED(DOC(GWAPI_GROUP "/v2", "Gateway", ""), FIND_ENVELOPE, 1, "is not in");
@@ -256,6 +263,11 @@ TEST(other_kinds_and_classes_are_refused_by_name)
 TEST(what_has_no_effect_is_stored_with_a_warning)
 {
     static const struct row rows[] = {
+        {GATEWAY("infrastructure: {parametersRef: {kind: ConfigMap, name: a}}"), FIND_WARNING,
+         "parametersRef has no effect"},
+        {DOC(API, "GatewayClass",
+             "  controllerName: a.io/b\n  description: c\n  parametersRef: {kind: D, name: e}\n"),
+         FIND_WARNING, "parametersRef has no effect"},
         {GATEWAY("infrastructure: {labels: {a: b}}"), FIND_WARNING, "deploys nothing"},
         {GATEWAY("infrastructure: {annotations: {a: b}}"), FIND_WARNING, "deploys nothing"},
         {GATEWAY("tls: {frontend: {default: {}, perPort: [{port: 1, tls: {}}]}}"), FIND_WARNING,

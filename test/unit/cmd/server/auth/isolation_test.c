@@ -98,7 +98,7 @@ static const struct field_words route_words[] = {
     {"group",       25, "gateway.networking.k8s.io   networking.istio.io"},
     {"kind",        25, "Service Service HTTPRoute Hostname"},
     {"port",        70, "80 8080 9000"},
-    {"parentRefs rules backendRefs", 95, NULL},
+    {"parentRefs rules backendRefs wellKnownCACertificates", 95, NULL},
     {0},
 };
 /* clang-format on */
@@ -405,7 +405,7 @@ static void follow_group(struct teams *t)
 static bool is_for_admins(const struct kind *k)
 {
     return k->id == KIND_MESH_CONFIG || k->id == KIND_MESH_NETWORKS || k->id == KIND_PROXY_CONFIG ||
-           k->id == KIND_IDENTITY_PROVIDER;
+           k->id == KIND_IDENTITY_PROVIDER || k->id == KIND_GATEWAY_CLASS;
 }
 
 /* Returns false if no document of the kind was accepted. */

@@ -1,0 +1,94 @@
+#include "mesh/analysis/backend_tls.h"
+
+#include "mesh/derive/backend_tls.h"
+#include "mesh/derive/references.h"
+#include "mesh/kinds/destination_rule.h"
+
+static void warn_of_flaw(const struct check *c, const struct backend_tls_verdict *v)
+{
+    WARN_AS(c, FIND_NO_CREDENTIAL, v->flaw.at, "%.*s%s", STR_ARG(v->flaw.message),
+            v->fails ? ", so the calls that need it fail" : "")
+        ->hint = v->flaw.remedy;
+}
+
+static void check_port(const struct check *c, const struct gwapi_parent *t,
+                       const struct known_service *s)
+{
+    bool has_port = t->section_name.n == 0 || s->port_count == 0;
+
+    for (size_t i = 0; i < s->port_count; i++)
+        has_port = has_port || str_eq(s->ports[i].name, t->section_name);
+    if (!has_port)
+        WARN_AS(c, FIND_DESTINATION_PORT, check_member(t->node, "sectionName"),
+                "%.*s has no port of this name, so the policy applies to all its ports",
+                STR_ARG(s->fqdn));
+}
+
+/* An agent that requires mutual TLS refuses other TLS. */
+static void check_strict(struct world *w, const struct check *c, const struct gwapi_parent *t,
+                         struct str host)
+{
+    struct client_tls tls = {.node = t->node, .mode = CLIENT_TLS_SIMPLE};
+    struct traffic_policy policy = {.tls = &tls};
+    struct destination_rule rule = {.host = host, .traffic_policy = &policy};
+    const struct finding *last = c->f->last;
+
+    destination_rules_check_strict(w, c, &(struct object){.meta = *c->m, .spec = &rule});
+    if (c->f->last != last)
+        c->f->last->hint = STR("the mesh encrypts these calls: delete the policy, and give the "
+                               "service's port the protocol https");
+}
+
+static void check_service(struct world *w, const struct check *c, const struct object *o,
+                          const struct gwapi_parent *t)
+{
+    const struct str *hosts = NULL;
+    const size_t count = references_hosts(w->index->derivation, o, t, &w->scratch, &hosts);
+    struct known_service s;
+
+    if (count == 0 ? !world_is_partial(w) : services_lack(w, hosts[0], c->m->ns))
+        WARN_AS(c, FIND_UNKNOWN_HOST, t->node, "there is no %.*s %.*s/%.*s yet", STR_ARG(t->kind),
+                STR_ARG(c->m->ns), STR_ARG(t->name));
+    if (count == 0)
+        return;
+    s = services_find(w, hosts[0], c->m->ns);
+    check_port(c, t, &s);
+    check_strict(w, c, t, hosts[0]);
+}
+
+void backend_tls_check(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct derivation *d = w->index->derivation;
+    const struct gwapi_tls_policy *p = o->spec;
+    struct backend_tls_verdict v;
+
+    if (!d)
+        return;
+    v = backend_tls_judge(d, o, c->f->arena);
+    if (v.flaw.reason && !world_is_partial(w))
+        warn_of_flaw(c, &v);
+    if (v.rival)
+        WARN_AS(c, FIND_ROUTE_CONFLICT, NULL, "the older %.*s has the same target, and applies",
+                STR_ARG(object_label(&w->scratch, &v.rival->meta)));
+    for (size_t i = 0; o->meta.kind->id == KIND_BACKEND_TLS_POLICY && i < p->targets_count; i++)
+        check_service(w, c, o, &p->targets[i]);
+}
+
+void backend_tls_check_change(struct world *w, const struct derivation *before, struct findings *f)
+{
+    const struct derivation *after = w->index->derivation;
+    const struct source *s;
+
+    for (size_t i = 0; (s = derivation_source_at(after, i)); i++) {
+        const struct object_meta *m = &s->object->meta;
+        const struct object_meta named = {.kind = m->kind, .ns = m->ns, .name = m->name};
+        const struct backend_tls_verdict v = backend_tls_judge(after, s->object, &w->scratch);
+        struct backend_tls_verdict kept;
+
+        if (!v.fails || world_touched(w, m->kind->id, m->ns, m->name) ||
+            backend_tls_judge(before, s->object, &w->scratch).fails)
+            continue;
+        kept = backend_tls_judge(after, s->object, f->arena);
+        warn_of_flaw(&(struct check){&named, f}, &kept);
+    }
+}

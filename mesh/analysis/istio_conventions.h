@@ -1,0 +1,11 @@
+/* What Istio reads into documents of the Kubernetes Gateway API: ServiceEntries as parents, and the
+ * labels of a Gateway. The decoder does not refuse these, so a stored document always loads. */
+#pragma once
+
+#include "mesh/analysis/parts.h"
+#include "mesh/kinds/gateway_api.h"
+
+void istio_conventions_check_labels(struct world *w, const struct check *c, const struct object *o);
+/* Check a parent inside the mesh. Returns false if it is a ServiceEntry that is missing. */
+bool istio_conventions_check_entry(struct world *w, const struct check *c,
+                                   const struct object *route, const struct gwapi_parent *p);

@@ -1,0 +1,167 @@
+"""The files of a cluster at a gateway: TLS to backends, short host names, and routes for ServiceEntries."""
+
+import json
+
+import pytest
+from conftest import APP
+from fixtures.gateway_routes import document, gateway, listener, reference, route, rule
+from mesh import ON_ENVOY, Mesh, wait_until
+from sites import self_signed
+
+FOR_ALL = {"namespaces": {"from": "All"}}
+SHARED = "infra/shared"
+ISTIO = "networking.istio.io"
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    """The gateway's host calls as a service of another namespace."""
+    with Mesh() as m:
+        m.server()
+        for name in ("vault", "gateway", "wiki"):
+            self_signed(m.control, name, name)
+        pem, key = ({name: m.control.dir / f"{name}.{end}" for name in ("vault", "gateway")} for end in ("pem", "key"))
+        shop = m.host("shop").service("web", 8080, protocol="http", namespace="shop").app("web", 8080, APP, NAME="web")
+        shop.service("vault", 8443, protocol="tcp", namespace="shop")
+        shop.app("vault", 8443, APP, NAME="vault", CERT=pem["vault"], KEY=key["vault"], CLIENTS=pem["gateway"]).join()
+        edge = m.host("edge").service("shared", 0, kind="gateway", namespace="infra")
+        if not ON_ENVOY:  # which has no service beside a gateway
+            edge.service("side", 8080, namespace="bank")
+        edge.join(services=f"{SHARED},bank/side")
+        for name in ("gateway", "wiki"):
+            weft(m, "credential", "create", name, "-n", "infra", "--cert", f"{name}.pem", "--key", f"{name}.key")
+        yield m
+
+
+@pytest.fixture
+def m(mesh):
+    before = mesh.revision()
+    yield mesh
+    weft(mesh, "rollback", before, "--open-access")
+    mesh.wait_synced()
+
+
+def weft(m, *words, code=0, **more):
+    done = m.control.weft(*words, **more)
+    said = done.stdout + done.stderr
+    assert code in (None, done.returncode) and "derived-" not in said, said
+    return said
+
+
+def apply(m, *documents, **more):
+    said = weft(m, "apply", "-f", "-", text="\n---\n".join(map(json.dumps, documents)), **more)
+    m.wait_synced()
+    return said
+
+
+def istio(kind, name, **spec):
+    return {**document(kind, name, spec), "apiVersion": f"{ISTIO}/v1"}
+
+
+def expect(m, url, wanted):
+    """`wanted` is the program that answers, and the status."""
+    flags = ["-k", "-o", "/dev/null", "-w", "%header{x-app} %{http_code}", "--connect-to", f"::{m['edge'].ip4}:", url]
+    wait_until(f"{url} gives {wanted}", lambda: m.control.curl(*flags).stdout.strip() == wanted)
+
+
+def policy(service, hostname="vault", **target):
+    check = {"hostname": hostname, "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "ca"}]}
+    targets = [{"group": "", "kind": "Service", "name": service, **target}]
+    return document("BackendTLSPolicy", f"shop/{service}", {"targetRefs": targets, "validation": check})
+
+
+@pytest.mark.with_envoy
+def test_a_backend_is_called_with_the_tls_of_its_policy_or_not_at_all(m):
+    shared = gateway(SHARED, listener(allowedRoutes=FOR_ALL))
+    shared["spec"]["tls"] = {"backend": {"clientCertificateRef": {"name": "gateway"}}}
+    own = istio("DestinationRule", "shop/vault", host="vault", trafficPolicy={"tls": {"mode": "DISABLE"}})
+    apply(m, shared, own, route("shop/site", SHARED, "shop.test", rule(), rule("vault", "/vault", 8443)))
+    expect(m, "http://shop.test/", "web 200")
+    assert "no Credential shop/ca" in apply(m, policy("vault"), policy("web", sectionName="misspelt"))
+    expect(m, "http://shop.test/", "503")
+    assert "weft credential create ca -n shop" in weft(m, "status", code=None)
+    assert "NoValidCACertificate" in weft(m, "get", "btlspolicy", "-n", "shop")
+    weft(m, "credential", "create", "ca", "-n", "shop", "--ca", "vault.pem")
+    expect(m, "http://shop.test/vault", "vault 200")
+    assert weft(m, "get", "credentials", "-n", "infra", "-o", "name").split() == [
+        "Credential/gateway",
+        "Credential/wiki",
+    ]
+    for words in ("get all -A", "get certificates", "analyze", "status", "describe service vault -n shop"):
+        weft(m, *words.split(), code=None)
+    apply(m, policy("vault", "other"))
+    expect(m, "http://shop.test/vault", "503")
+    apply(m, policy("vault"))
+    expect(m, "http://shop.test/vault", "vault 200")
+    by_system = policy("vault")
+    by_system["spec"]["validation"] = {"hostname": "vault", "wellKnownCACertificates": "System"}
+    apply(m, by_system)
+    expect(m, "http://shop.test/vault", "503")
+    apply(m, policy("vault"))
+    assert "calls that need it fail" in weft(m, "delete", "credential/ca", "-n", "shop")
+    expect(m, "http://shop.test/vault", "503")
+
+
+@pytest.mark.with_envoy
+def test_a_host_name_without_a_dot_is_served_by_each_protocol(m):
+    ends = {"hostname": "wiki", "tls": {"certificateRefs": [{"name": "wiki"}]}}
+    listeners = [
+        listener(),
+        listener(81, hostname="wiki"),
+        listener(443, "HTTPS", **ends),
+        listener(444, "TLS", **ends),
+    ]
+    listeners.append(listener(445, "TLS", tls={"mode": "Passthrough"}))
+    apply(
+        m,
+        document("GatewayClass", "/istio", {"controllerName": "istio.io/gateway-controller"}),
+        gateway(SHARED, *({**one, "allowedRoutes": FOR_ALL} for one in listeners)),
+        route("shop/pages", SHARED, "wiki"),
+        route("shop/ended", reference(SHARED, port=444), "wiki", kind="TLSRoute"),
+        route("shop/passed", reference(SHARED, port=445), "vault", rule("vault", port=8443), kind="TLSRoute"),
+    )
+    for url in ("http://wiki/", "http://wiki:81/", "https://wiki/", "https://wiki:444/"):
+        expect(m, url, "web 200")
+    expect(m, "http://wiki.infra.svc.cluster.local/", "404")
+    own = ["--http1.1", "--cacert", "vault.pem", "--cert", "gateway.pem", "--key", "gateway.key"]
+    assert '"vault"' in m.control.curl(*own, "--connect-to", f"::{m['edge'].ip4}:", "https://vault:445/").stdout
+
+
+def test_a_route_follows_the_hosts_of_its_entry(m):
+    def entry(host):
+        ports = [{"number": 80, "name": "http", "protocol": "HTTP"}]
+        return istio("ServiceEntry", "shop/old", hosts=[host], ports=ports, resolution="STATIC")
+
+    parent = reference("old", group=ISTIO, kind="ServiceEntry")
+    assert "no ServiceEntry shop/old" in apply(m, route("shop/moved", parent, ""))
+    for host in ("a.test", "b.test"):
+        apply(m, entry(host))
+        m.wait_apps(m["edge"], f"http://{host}/", "web")
+    assert "Accepted" in weft(m, "get", "httproutes", "-n", "shop")
+    assert "lack b.test" in apply(m, route("shop/some", parent, "a.test", kind="TLSRoute"), code=4)
+
+
+@pytest.mark.parametrize(
+    ("labels", "port", "code"),
+    [
+        ({"topology.istio.io/network": "a"}, 15443, 4),
+        ({"topology.istio.io/network": "a", "networking.istio.io/gatewayPort": "443"}, 443, 4),
+        ({"istio.io/waypoint-for": "all"}, 443, 4),
+        ({"topology.istio.io/network": "a", "istio.io/rev": "canary"}, 443, 0),
+    ],
+)
+def test_labels_by_which_istio_gives_a_gateway_another_job_are_refused(m, labels, port, code):
+    one = gateway(SHARED, listener(port, "TLS", tls={"mode": "Passthrough"}))
+    one["metadata"]["labels"] = labels
+    assert ("not supported" in apply(m, one, code=code)) == bool(code)
+
+
+def test_an_editor_does_not_reach_the_callers_of_a_foreign_host_through_its_entry(m):
+    token = m.api("POST", "/v1/operators", {"name": "shop", "role": "edit", "namespaces": ["shop"]})[1]["token"]
+    target = reference("pay", group=ISTIO, kind="ServiceEntry")
+    spec = {"hosts": ["pay.test"], "ports": [{"number": 80, "name": "http"}], "resolution": "STATIC"}
+    for export_to, code in ((["*"], 6), (["."], 0)):
+        apply(m, istio("ServiceEntry", "shop/pay", exportTo=export_to, **spec))
+        for one in (route("shop/pay", target, ""), policy("pay", **target)):
+            said = apply(m, one, code=code, env={"WEFT_TOKEN": token})
+            assert ("pay.test is no service of your namespaces" in said) == bool(code)
