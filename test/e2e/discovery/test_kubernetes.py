@@ -8,6 +8,7 @@ import textwrap
 
 import pytest
 from conftest import APP
+from fixtures import gateway_routes as gw
 from mesh import MOCKS, PYTHON, ROOT, Mesh, binary, wait_until
 
 GUIDE = (ROOT / "docs/guides/kubernetes.md").read_text()
@@ -144,6 +145,24 @@ def document(kind, name, namespace, **spec):
     group["DestinationRule"] = "networking.istio.io/v1"
     head = {"apiVersion": group.get(kind, "mesh.istio.io/v1alpha1"), "kind": kind}
     return json.dumps({**head, "metadata": {"name": name, "namespace": namespace}, "spec": spec})
+
+
+def test_a_route_is_exported_for_the_entries_if_pods_know_its_backends(m):
+    m.apply(ROOT / "docs/examples/cross-network-gateway.yaml")
+    parent = {**gw.service("web"), "port": 8080}
+    for name, backend in (("moved", gw.rule("echo", port=9000)), ("lost", gw.rule("bank/pay"))):
+        m.apply(json.dumps(gw.route(f"shop/{name}", parent, "", backend)))
+    done = m.control.weft("export", "istio", "-n", "shop", "-o", "json")
+    m.control.weft("delete", "httproute/moved", "-n", "shop")
+    m.control.weft("delete", "httproute/lost", "-n", "shop")
+    assert done.returncode == 1 and "HTTPRoute shop/lost is left out: its backend pay.bank" in done.stderr
+    (route,) = [x for x in json.loads(done.stdout)["items"] if x["kind"] == "HTTPRoute"]
+    istio = {"group": "networking.istio.io"}
+    assert (route["metadata"]["name"], route["metadata"]["namespace"]) == ("weft-moved", "shop")
+    assert route["spec"] == {
+        "parentRefs": [{**istio, "kind": "ServiceEntry", "name": "weft-web", "port": 8080}],
+        "rules": [{"backendRefs": [{**istio, "kind": "Hostname", "name": "echo.shop.svc.vm.local", "port": 9000}]}],
+    }
 
 
 def test_an_entry_has_the_labels_of_subsets_and_the_protocol_of_mysql(m):
