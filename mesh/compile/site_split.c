@@ -3,6 +3,7 @@
  */
 #include "mesh/compile/parts.h"
 
+#include "mesh/base/bounded.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/site.h"
@@ -78,7 +79,7 @@ struct destinations compile_site_split(struct compiler *b, const struct object *
             continue;
         if (version == s || (!to.number && version->port_count != 1))
             to.number = port;
-        list[count++] = (struct rule_destination){
+        NEXT_SLOT(list, count, split->rule->route_count) = (struct rule_destination){
             .destination = {.host = fqdn, .subset = one->destination.subset, .port = to},
             .weight = one->weight};
     }
