@@ -168,6 +168,16 @@ void conns_drain_port(struct worker *w, uint16_t port, bool at_once)
     }
 }
 
+/* A sidecar repeats no request that is refused or cut, so its HTTP/1 connection can only be ended
+ * with a response, or when it is not in use. */
+#define SIDECAR_IDLE_MS 1000
+
+static bool is_of_sidecar(const struct conn *c, uint16_t port)
+{
+    return c->state == CONN_HTTP && c->client.pinned.ready_ms && !c->client.asks_refusal &&
+           !c->client.is_http2 && c->client.info.original.port == port;
+}
+
 /* Connections from other sites leave, unless they would never return for lack of a renewal. */
 void conns_begin_hold(struct worker *w, uint16_t port)
 {
@@ -175,9 +185,13 @@ void conns_begin_hold(struct worker *w, uint16_t port)
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
         struct conn *c = CONTAINER(at, struct conn, link);
 
-        if (c->state == CONN_HTTP && c->client.pinned.ready_ms &&
-            c->client.info.original.port == port)
+        if (is_of_sidecar(c, port)) {
+            c->client.codec->drain_idle_ms = c->client.codec->draining ? 0 : SIDECAR_IDLE_MS;
+            codec_drain(c->client.codec);
+        } else if (c->state == CONN_HTTP && c->client.pinned.ready_ms &&
+                   c->client.info.original.port == port) {
             conn_drain(c);
+        }
     }
 }
 
@@ -298,6 +312,15 @@ static int64_t review_login(const struct conn *c, uint16_t port, enum review rev
                : -1;
 }
 
+/* Calls pass, as they do beside a long request, until the sidecar's next one cannot come here. */
+static int64_t review_sidecar(const struct conn *c, uint16_t port, enum review review)
+{
+    return review == REVIEW_PATIENT && is_of_sidecar(c, port) && c->client.codec->draining &&
+                   list_is_empty(&c->client.exchanges)
+               ? HOLD_LONG_MS
+               : -1;
+}
+
 static int64_t review_tunnel(struct tunnel *t, uint16_t port, enum review review)
 {
     const struct connection_info *i = &t->conn->client.info;
@@ -323,6 +346,8 @@ static int64_t review_calls(struct worker *w, uint16_t port, enum review review)
 
         age_ms = c->state == CONN_TUNNEL ? review_tunnel(c->tunnel, port, review)
                                          : review_login(c, port, review);
+        oldest_ms = MAX(oldest_ms, age_ms);
+        age_ms = review_sidecar(c, port, review);
         oldest_ms = MAX(oldest_ms, age_ms);
         for (struct list_node *x = all->next; x != all; x = x->next) {
             age_ms = review_request(CONTAINER(x, struct exchange, link), port, review);

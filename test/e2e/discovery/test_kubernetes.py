@@ -136,6 +136,38 @@ def pod_gets(m, path="/"):
     return as_pod(m, "http", "web", 8080, f"GET {path} HTTP/1.1\r\nHost: web.shop.svc.vm.local\r\n\r\n")[9:12]
 
 
+# Keeps two connections. Once a deploy holds calls, it uses the first again and waits for the end of the second.
+POOL = """
+import os, socket, ssl, sys, time
+sys.path.insert(0, sys.argv[1])
+from sidecar import context_of
+context, name = context_of(".", ssl.PROTOCOL_TLS_CLIENT, ["istio-http/1.1", "istio"]), "web.shop.svc.vm.local"
+def get(s):
+    s.sendall(f"HEAD / HTTP/1.1\\r\\nHost: {name}\\r\\n\\r\\n".encode())
+    return s.recv(65536)
+pool = [socket.create_connection((sys.argv[2], 15443), 20) for _ in range(2)]
+pool = [context.wrap_socket(s, server_hostname=f"outbound_.8080_._.{name}") for s in pool]
+print("connected", all([get(s) for s in pool]))
+while b"phase=finishing" not in open(sys.argv[3], "rb").read():
+    time.sleep(0.02)
+time.sleep(0.1)
+try:
+    print("last", get(pool[0]) or "closed")
+except (ConnectionError, ssl.SSLError):
+    print("last closed")
+print("idle", pool[1].recv(1))
+"""
+
+
+def test_a_deploy_ends_the_connections_of_a_pod_before_it_holds_calls(m):
+    vm = m["vm"]
+    pool = m["k8s"].start("pool", PYTHON, "-B", "-uc", POOL, MOCKS, m["gate"].ip4, vm.agent.log)
+    wait_until("it has connected", lambda: "connected True" in pool.text())
+    command = ("timeout", "10", "sh", "-c", f"until grep -q ^idle {pool.log}; do sleep 0.1; done")
+    done = vm.weft("deploy", "shop/web", "--watch", "0s", "--", *command)
+    assert done.returncode == 0 and "idle b''" in pool.text(), pool.text()
+
+
 def exported(m, *flags):
     return json.loads(m.control.weft("export", "istio", "-o", "json", *flags).stdout)["items"]
 
