@@ -5,11 +5,37 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "mesh/base/duration.h"
+#include "mesh/base/printable.h"
 
 #define DAY_MS 86400000
 
-bool drain_check_last_flags(const struct args *a)
+int drain_check_reason(struct str reason, struct err *err)
 {
+    struct str rest = reason;
+
+    while (rest.n > 0 && printable_size(rest) > 0)
+        rest = str_sub(rest, printable_size(rest), rest.n);
+    if (rest.n > 0 || reason.n > DRAIN_REASON_BYTES)
+        return err_set(err, ERR_INVALID, "the reason must be one line of up to %u bytes",
+                       DRAIN_REASON_BYTES);
+    return 0;
+}
+
+bool drain_print_warnings(const struct node *first)
+{
+    for (const struct node *n = first; n; n = n->next)
+        fprintf(stderr, "warning: %.*s\n", STR_ARG(n->text));
+    return first != NULL;
+}
+
+bool drain_check_flags(const struct args *a)
+{
+    struct err err;
+
+    if (drain_check_reason(str_from(args_text(a, "reason", "")), &err)) {
+        fprintf(stderr, "weft: %s\n", err.text);
+        return false;
+    }
     return !(args_has(a, "keep-last") && args_refuse(a, "force", "with --keep-last"));
 }
 

@@ -4,18 +4,25 @@
 #include "cmd/cli/command.h"
 #include "mesh/format/node.h"
 
+/* Limit (Hosts): Length of the reason of a drain. If exceeded: The drain is refused. */
+#define DRAIN_REASON_BYTES 400u
+
 /* clang-format off */
-#define DRAIN_LAST_FLAGS \
-    {"keep-last", 0, FLAG_SWITCH, NULL, "Fail instead of draining the last instance of a service."}, \
+#define DRAIN_FLAGS \
+    {"reason", 0, FLAG_TEXT, "TEXT", "Why, for the audit log."}, \
+    {"keep-last", 0, FLAG_SWITCH, NULL, "Fail instead of draining the last instance of a service, or the last that a route needs."}, \
     {"force", 0, FLAG_SWITCH, NULL, "Do not wait to learn of other drains that begin now."}
 #define UNDRAIN_FLAGS \
     {"timeout", 't', FLAG_TEXT, "DURATION", "How long to wait for health (default 2m)."}, \
     {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."}
 /* clang-format on */
 
-/* Returns false after printing an error if DRAIN_LAST_FLAGS contradict each other. */
-bool drain_check_last_flags(const struct args *a);
-/* The drain would take the last instance of a service. Returns EXIT_DONE if it may. */
+int drain_check_reason(struct str reason, struct err *err) MUST_USE;
+/* Returns false after printing an error if DRAIN_FLAGS are not valid. */
+bool drain_check_flags(const struct args *a);
+/* Print a list of sentences as warnings, from its first. Returns true if there are any. */
+bool drain_print_warnings(const struct node *first);
+/* The drain would take the last instance of a service or route. Returns EXIT_DONE if it may. */
 int drain_check_last(const struct args *a);
 
 /* Read a duration of up to a day. These two return false after printing an error. */

@@ -18,9 +18,9 @@ struct drain_target {
 /* Return a serving instance that the drain takes from this service, or NULL. */
 const struct node *drain_taken_instance(const struct drain_target *t, const struct node *item,
                                         struct arena *a);
-/* Does another host serve it, in any version? */
+/* Does another host serve it? */
 bool drain_leaves_instance(const struct drain_target *t, const struct node *item);
-/* Return the warning for this service, or empty if its callers lose nothing. */
+/* Return the warning for this service, or empty if it keeps an instance. */
 struct str drain_warning(const struct drain_target *t, const struct node *item, struct arena *a);
 
 /* The warning on the drained host itself. `name` is NAMESPACE/NAME of the service, and `drained`

@@ -19,6 +19,8 @@ ROUTES = {
         "POST /v1/agent/jwts",
         "POST /v1/agent/deploy",
         "POST /v1/agent/deploy/result",
+        "POST /v1/agent/drain/preview",
+        "POST /v1/agent/drain/record",
         "POST /v1/agent/leave",
         "POST /v1/agent/membership",
         "GET /v1/agent/stream",

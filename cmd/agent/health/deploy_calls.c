@@ -10,7 +10,8 @@
 enum target { TO_NONE, TO_INSTANCE, TO_OTHER };
 
 /* A site at localhost calls the program directly, so only its gateway counts those calls. TCP
- * connections from outside the mesh are left out: many are probes of balancers and monitors. */
+ * connections from outside the mesh are left out: many are probes of balancers and monitors. So
+ * are scrapes of metrics. */
 static enum target find_target(const struct deploy *d, struct str service, unsigned flags,
                                struct addr endpoint)
 {
@@ -26,7 +27,7 @@ static enum target find_target(const struct deploy *d, struct str service, unsig
         has_port = true;
         is_renamed |= coverage_status(d->all->agent->coverage, s) != COVERAGE_KNOWN;
     }
-    if ((flags & (CALL_TCP | CALL_MUTUAL)) == CALL_TCP)
+    if ((flags & (CALL_TCP | CALL_MUTUAL)) == CALL_TCP || (flags & CALL_SCRAPE))
         return TO_NONE;
     if (!(flags & CALL_INBOUND))
         return has_port && !is_by_name && !(flags & CALL_MUTUAL) && addr_is_loopback(&endpoint)
@@ -43,15 +44,28 @@ static enum target read_key(const struct deploy *d, struct str text, struct call
     return find_target(d, call_key_text(k, CALL_SERVICE), k->flags, call_key_peer(k));
 }
 
-static struct deploy_tally tally_of(const struct call_key *k, struct str packed)
+/* The calls are also added to `durations`. */
+static struct deploy_tally tally_of(const struct call_key *k, struct str packed,
+                                    struct call_counts *durations)
 {
     const bool has_given_up = k->outcome == OUTCOME_CLIENT_GONE || k->outcome == OUTCOME_DEADLINE;
     struct call_counts c = {0};
 
     call_counts_add_packed(&c, packed);
+    call_counts_add(durations, &c);
     return (struct deploy_tally){c.n[COUNTER_CALLS] - c.n[COUNTER_REFUSED],
                                  {c.n[COUNTER_FAILED], c.n[COUNTER_CLIENT_ERRORS]},
                                  has_given_up ? c.n[COUNTER_FAILED] : 0};
+}
+
+static struct deploy_tally count_own(const struct call_key *k, struct str packed,
+                                     struct deploy_calls *sum)
+{
+    const struct deploy_tally t = tally_of(k, packed, &sum->durations.own);
+
+    if ((k->flags & CALL_BY_ADDRESS) || (k->flags & (CALL_INBOUND | CALL_MUTUAL)) == CALL_INBOUND)
+        deploy_tally_add(&sum->addressed, t);
+    return t;
 }
 
 struct deploy_calls deploy_calls_take(struct deploy *d)
@@ -72,9 +86,10 @@ struct deploy_calls deploy_calls_take(struct deploy *d)
         for (struct protobuf e = protobuf_read((struct str){p->list, p->bytes});
              protobuf_next(&e);) {
             target = read_key(d, count_keys_at(&j->keys, e.field)->text, &k);
-            if (target != TO_NONE)
-                deploy_tally_add(target == TO_INSTANCE ? &periods[age] : &sum.others,
-                                 tally_of(&k, e.text));
+            if (target == TO_INSTANCE)
+                deploy_tally_add(&periods[age], count_own(&k, e.text, &sum));
+            else if (target == TO_OTHER)
+                deploy_tally_add(&sum.others, tally_of(&k, e.text, &sum.durations.others));
         }
     }
     for (size_t i = 0; i < PERIODS; i++)
@@ -98,7 +113,8 @@ struct deploy_calls deploy_calls_take(struct deploy *d)
  * Returns false for any other record. */
 static bool hash_page(const struct deploy *d, const struct record *r, uint64_t *hash)
 {
-    const unsigned flags = (r->is_inbound ? CALL_INBOUND : 0) | (r->is_mutual ? CALL_MUTUAL : 0);
+    const unsigned flags = (r->is_inbound ? CALL_INBOUND : 0) | (r->is_mutual ? CALL_MUTUAL : 0) |
+                           (r->is_scrape ? CALL_SCRAPE : 0);
     struct str rest = record_text(r, RECORD_PATH), segment;
 
     *hash = xxh64(record_text(r, RECORD_METHOD), 0);
@@ -120,14 +136,17 @@ static void note_page(void *arg, const struct record *r)
 static void count_page(void *arg, const struct record *r)
 {
     struct deploy *d = arg;
-    struct deploy_tally *known =
-        d->state.phase == DEPLOY_WATCHING ? &d->watch.known : &d->watch.before.known;
+    const bool is_watched = d->state.phase == DEPLOY_WATCHING;
     uint64_t hash;
 
-    if (hash_page(d, r, &hash) &&
-        map_get(&d->pages, (struct str){(const char *)&hash, sizeof(hash)}))
-        deploy_tally_add(known,
-                         (struct deploy_tally){1, {0, record_result(r) == CALL_CLIENT_ERROR}, 0});
+    if (!hash_page(d, r, &hash) ||
+        !map_get(&d->pages, (struct str){(const char *)&hash, sizeof(hash)}))
+        return;
+    deploy_tally_add(is_watched ? &d->watch.known : &d->watch.before.known,
+                     (struct deploy_tally){1, {0, record_result(r) == CALL_CLIENT_ERROR}, 0});
+    if (record_result(r) == CALL_SERVED)
+        call_table_count(is_watched ? d->pending.durations.known.n : d->watch.before.durations.n,
+                         r);
 }
 
 void deploy_calls_read_pages(struct deploy *d)

@@ -1,6 +1,6 @@
 /* What the files of a deploy share. deploys.c keeps the list, deploy_steps.c carries out the rules,
- * deploy_report.c talks to the server, deploy_calls.c counts the calls of this host, and
- * deploy_sockets.c looks at its sockets. */
+ * deploy_report.c talks to the server, deploy_calls.c counts the calls of this host,
+ * deploy_sockets.c looks at its sockets, and deploy_routes.c at the routes that need it. */
 #pragma once
 
 #include "cmd/agent/health/deploy_rules.h"
@@ -17,8 +17,9 @@
 struct deploy_report {
     struct fetch *fetch;
     int64_t sent_ms, due_ms;
-    bool is_done;  /* a report has been answered, or has failed, in this phase */
-    unsigned turn; /* one of the first four of enum deploy_fact; 0: it is queued */
+    bool is_done;    /* a report has been answered, or has failed, in this phase */
+    bool is_current; /* the last was answered in the watch, and sent when callers knew */
+    unsigned turn;   /* one of the first four of enum deploy_fact; 0: it is queued */
     char host[128], why[DEPLOY_TEXT_MAX];
     uint64_t others, serving; /* instances */
     struct buf cursors;       /* of the others' counts, as JSON */
@@ -26,8 +27,10 @@ struct deploy_report {
 
 /* The calls of this host to the service in some time. */
 struct deploy_calls {
-    struct deploy_tally own, others, baseline; /* the last is a part of `own` */
-    uint64_t waiting, stuck;                   /* of its own, at the end */
+    struct deploy_tally own, others;
+    struct deploy_tally baseline, addressed; /* parts of `own` */
+    uint64_t waiting, stuck;                 /* of its own, at the end */
+    struct deploy_durations durations;
 };
 
 struct deploy {
@@ -42,10 +45,17 @@ struct deploy {
     bool is_untold;               /* its client has not yet been told that the command may run */
     char detail[DEPLOY_TEXT_MAX]; /* what it waits for, or why it has failed */
     bool repairs, was_unused, has_command_ended;
-    bool is_late;   /* requests were still in progress at the deadline */
-    bool was_busy;  /* its check has timed out during the watch */
-    bool is_of_0_6; /* release 0.6.0 has drained the service for this failure */
+    bool is_late;         /* requests were still in progress at the deadline */
+    bool was_busy;        /* its check has timed out during the watch */
+    bool is_of_0_6;       /* release 0.6.0 has drained the service for this failure */
+    bool has_met_server;  /* so callers may have been told to avoid the instance */
+    bool needs_no_server; /* its callers use it whether or not a server answers */
+    bool has_named_callers;
     unsigned held_ms;
+    uint64_t offers_before;       /* uplink.offers_sent at the beginning of the watch */
+    int64_t known_ms, counted_ms; /* when callers knew of its return, and the last count; or 0 */
+    struct map groups;            /* the names of those that routes need, and that it was in */
+    char lost_route[DEPLOY_TEXT_MAX];
     struct deploy_report report;
     struct deploy_watch watch;
     struct deploy_tally during;  /* the calls that ended between the turn and the watch */
@@ -66,7 +76,6 @@ struct deploys {
     struct agent_state *agent;
     struct health *health;
     struct drains *drains;
-    struct deploy_audit *audit;
     struct deploy *first;
     struct task task;
     struct timer timer;
@@ -83,14 +92,11 @@ bool deploy_names_overlap(const struct service_name *a, const struct service_nam
 /* Iterate over the instances that a deploy is about. `*i` starts as 0. */
 const struct local_service *deploy_each_service(const struct deploy *d, size_t *i);
 
-/* deploy_audit.c */
-struct deploy_audit *deploy_audit_new(struct agent_state *a);
-void deploy_audit_free(struct deploy_audit *all);
-void deploy_audit_reload(struct deploy_audit *all); /* another process may have changed the file */
-/* `sudo` is the user who ran sudo, as the process reports it. It is trusted only from root. */
-void deploy_audit_open(const struct deploy *d, const struct deploy_user *user, struct str sudo);
-void deploy_audit_close(const struct deploy *d); /* set the result, unless the record has one */
-bool deploy_audit_is_pending(const struct deploy *d); /* it is open, or a server is taking it */
+/* deploy_routes.c. `first` is the first of the server's "groups", or NULL. A group that loses its
+ * last instance is described in `lost_route`. */
+void deploy_routes_note(struct deploy *d, const struct node *first);   /* before the command */
+bool deploy_routes_forbid(struct deploy *d, const struct node *first); /* by the files' labels */
+void deploy_routes_check(struct deploy *d, const struct node *first);  /* after the command */
 
 /* deploy_steps.c */
 bool deploy_is_abandoned(const struct deploy *d); /* its command line is gone */

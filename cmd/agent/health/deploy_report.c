@@ -2,10 +2,12 @@
 #include "cmd/agent/state/uplink.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "proxy/telemetry/calls/call_json.h"
 
 #define ANSWER_MS 5000
 #define ACTIVE_MS 1000 /* between reports */
 #define QUEUED_MS 500  /* the same for the first in the queue, and as much more for each place */
+#define HURRY_MS  200  /* until callers know that the instance is back */
 #define SLOW_MS   5000 /* at most, and after a failure */
 
 static void set_turn(struct deploy *d, unsigned turn, struct str why)
@@ -16,29 +18,68 @@ static void set_turn(struct deploy *d, unsigned turn, struct str why)
     str_fit(d->report.why, sizeof(d->report.why), why);
 }
 
+/* Return the part of the report's period that counts as watched. Callers must know that the
+ * instance is back. Without a server, only calls show that they still use it. */
+static int64_t seen_ms(const struct deploy *d)
+{
+    const struct deploy_report *r = &d->report;
+
+    if (d->needs_no_server)
+        return r->sent_ms - MAX(d->counted_ms, d->state.since_ms);
+    if (!d->known_ms || (r->turn == DEPLOY_NO_SERVER && d->pending.own.calls == 0))
+        return 0;
+    return MAX(r->sent_ms - MAX(d->counted_ms, d->known_ms), 0);
+}
+
 /* Close a report. Its calls are compared with counts of the others that were taken after them, so
  * an outage of all instances never shows here first. */
 static void finish(struct deploy *d, uint64_t ahead)
 {
+    const bool is_answered = d->report.turn != DEPLOY_NO_SERVER;
     int64_t pause_ms = d->state.phase == DEPLOY_FAILED ? SLOW_MS : ACTIVE_MS;
 
     if (d->state.phase == DEPLOY_WAITING)
         pause_ms = QUEUED_MS * (int64_t)MIN(ahead + 1, SLOW_MS / QUEUED_MS);
     if (d->state.phase == DEPLOY_WATCHING) {
         deploy_watch_add(&d->watch, d->pending.own, d->pending.others,
-                         d->report.sent_ms - d->state.since_ms);
+                         d->watch.watched_ms + seen_ms(d));
+        deploy_latency_add(&d->watch.latency, &d->pending.durations, d->watch.watched_ms);
+        deploy_tally_add(&d->watch.addressed, d->pending.addressed);
+        d->counted_ms = d->report.sent_ms;
         d->watch.waiting = d->pending.waiting;
         d->watch.stuck = d->pending.stuck;
         pause_ms -= d->watch.watched_ms % ACTIVE_MS; /* so that the watch ends on time */
+        if (is_answered && !d->report.is_current)
+            pause_ms = HURRY_MS;
     }
     d->report.is_done = true;
-    d->report.due_ms = d->state.phase == DEPLOY_ENDED ? INT64_MAX : d->report.sent_ms + pause_ms;
+    d->report.due_ms =
+        d->state.phase == DEPLOY_ENDED && is_answered ? INT64_MAX : d->report.sent_ms + pause_ms;
 }
 
 static void fail(struct deploy *d, struct str why)
 {
     set_turn(d, DEPLOY_NO_SERVER, why);
     finish(d, 0);
+}
+
+/* Returns false if a route forbids the deploy. */
+static bool read_effects(struct deploy *d, const struct node *root, unsigned turn)
+{
+    const struct node *groups = node_first(root, "groups");
+    const struct node *bypassed = node_first(root, "bypassed");
+
+    d->report.is_current =
+        d->state.phase == DEPLOY_WATCHING && d->known_ms && d->report.sent_ms >= d->known_ms;
+    if (d->report.is_current)
+        deploy_routes_check(d, groups);
+    if (d->state.phase <= DEPLOY_RUNNING)
+        deploy_routes_note(d, groups);
+    if (bypassed && !d->has_named_callers)
+        buf_printf(&d->warnings, "%.*s\n", STR_ARG(bypassed->text));
+    d->has_named_callers |= bypassed != NULL;
+    return d->state.phase != DEPLOY_WAITING || turn != DEPLOY_GRANTED ||
+           !deploy_routes_forbid(d, groups);
 }
 
 static void read_answer(struct deploy *d, const struct node *root)
@@ -52,13 +93,19 @@ static void read_answer(struct deploy *d, const struct node *root)
 
     for (unsigned i = 0; i < COUNT(turns); i++)
         turn |= str_eq(node_text(root, "turn"), str_from(turns[i])) ? BIT(i) : 0;
-    set_turn(d, turn, node_text(root, "why"));
+    if (!d->has_met_server) {
+        d->has_met_server = true;
+        deploys_save(d->all);
+    }
+    set_turn(d, read_effects(d, root, turn) ? turn : DEPLOY_STOPPED, node_text(root, "why"));
     str_fit(r->host, sizeof(r->host), node_text(root, "host"));
     r->others = node_uint(root, "others");
     r->serving = node_uint(root, "serving");
+    d->watch.peers = MAX(d->watch.peers, node_uint(root, "compared"));
     d->watch.have_others_stuck = node_uint(root, "stuck") > 0;
     deploy_tally_add(&d->pending.others,
                      (struct deploy_tally){calls, {MIN(failed, calls), MIN(rejected, calls)}, 0});
+    call_json_add(&d->pending.durations.others, root);
     if (next) {
         buf_clear(&r->cursors);
         json_write(next, 0, &r->cursors);
@@ -108,7 +155,7 @@ void deploy_report_restart(struct deploy *d)
         fetch_cancel(d->report.fetch);
     d->report.fetch = NULL;
     d->report.due_ms = 0;
-    d->report.is_done = false;
+    d->report.is_done = d->report.is_current = false;
 }
 
 void deploy_report_step(struct deploy *d)

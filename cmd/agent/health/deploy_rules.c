@@ -61,6 +61,7 @@ static const struct rule {
     {FROM(WATCHING, CONFIRMING), IS(DOWN),                    0,           DEPLOY_FAILED,     EXIT_UNHEALTHY},
     {IN(WATCHING),               IS(CALLS_BAD),               0,           DEPLOY_RECOVERING, EXIT_CALLS_FAIL},
     {IN(WATCHING),               IS(CALLS_GOOD),              0,           DEPLOY_CONFIRMING, EXIT_DONE},
+    {IN(WATCHING),               IS(UNSEEN),                  0,           DEPLOY_FAILED,     EXIT_UNREACHABLE},
     {IN(CONFIRMING),             IS(HEALTHY) | IS(TOLD),      0,           DEPLOY_ENDED,      EXIT_DONE},
     {IN(CONFIRMING),             IS(HEALTHY),                 TELLING_MS,  DEPLOY_ENDED,      EXIT_DONE},
     {IN(CONFIRMING),             0,                           RECOVERY,    DEPLOY_FAILED,     EXIT_UNHEALTHY},

@@ -32,7 +32,7 @@ extern const struct deploy_phase_row {
 enum deploy_fact {
     DEPLOY_GRANTED = 1 << 0, /* it has a turn, or needs none */
     DEPLOY_BLOCKED = 1 << 1, /* by instances that are down */
-    DEPLOY_STOPPED = 1 << 2, /* by the failure of another instance */
+    DEPLOY_STOPPED = 1 << 2, /* by the failure of another instance, or by a route */
     DEPLOY_NO_SERVER = 1 << 3,
     DEPLOY_ALONE = 1 << 4,     /* no other host is known to have the service */
     DEPLOY_TOLD = 1 << 5,      /* callers have the last registration, or no server can tell them */
@@ -46,11 +46,12 @@ enum deploy_fact {
     DEPLOY_FORMER_ENDED = 1 << 13, /* the program from before the command has exited */
     DEPLOY_CALLS_GOOD = 1 << 14,
     DEPLOY_CALLS_BAD = 1 << 15,
+    DEPLOY_UNSEEN = 1 << 16, /* for too long, no server has said that callers use the instance */
     /* These are events, and are passed once. */
-    DEPLOY_COMMAND_ENDED = 1 << 16,
-    DEPLOY_COMMAND_FAILED = 1 << 17,
-    DEPLOY_REPLACED = 1 << 18, /* by a later deploy of the instance */
-    DEPLOY_DISMISSED = 1 << 19 /* by `weft undrain`, or by the removal of the instance */
+    DEPLOY_COMMAND_ENDED = 1 << 17,
+    DEPLOY_COMMAND_FAILED = 1 << 18,
+    DEPLOY_REPLACED = 1 << 19, /* by a later deploy of the instance */
+    DEPLOY_DISMISSED = 1 << 20 /* by `weft undrain`, or by the removal of the instance */
 };
 
 struct deploy_state {

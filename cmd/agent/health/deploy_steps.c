@@ -14,6 +14,8 @@
 #include "proxy/proxy.h"
 
 #define SILENT_MS 15000 /* a command line that has not asked for so long is gone */
+#define UNSEEN_MS 30000 /* or the timeout: the watch waits so long for a server */
+#define ROUTES_MS 10000 /* a shorter watch waits so long to hear of the routes */
 
 #define DETAIL(d, ...) (void)snprintf((d)->detail, sizeof((d)->detail), __VA_ARGS__)
 
@@ -141,11 +143,29 @@ static unsigned find_health(struct deploy *d, struct str *lack)
     return DEPLOY_HEALTHY | (has_role ? 0 : DEPLOY_STANDBY);
 }
 
+static unsigned find_verdict(struct deploy *d, bool is_alone)
+{
+    const struct uplink *u = d->all->agent->uplink;
+    const enum deploy_verdict verdict = deploy_watch_judge(&d->watch, d->watch_ms);
+    const int64_t age_ms = deploy_now_ms(d) - d->state.since_ms;
+    const int64_t unseen_ms = d->counted_ms - d->state.since_ms - d->watch.watched_ms;
+    const struct deploy_report *r = &d->report;
+
+    d->needs_no_server = is_alone || !d->has_met_server;
+    if (!d->known_ms && (uplink_callers_know(u) || u->offers_known > d->offers_before))
+        d->known_ms = deploy_now_ms(d);
+    if (*d->lost_route || verdict > DEPLOY_GOOD)
+        return DEPLOY_CALLS_BAD;
+    if (verdict == DEPLOY_UNDECIDED)
+        return unseen_ms >= MAX(d->state.timeout_ms, UNSEEN_MS) ? DEPLOY_UNSEEN : 0;
+    return r->is_current || r->turn == DEPLOY_NO_SERVER || age_ms >= ROUTES_MS ? DEPLOY_CALLS_GOOD
+                                                                               : 0;
+}
+
 static unsigned find_facts(struct deploy *d, struct str *lack)
 {
     const enum deploy_phase phase = d->state.phase;
     const struct local_service *s = deploy_each_service(d, &(size_t){0});
-    const enum deploy_verdict verdict = deploy_watch_judge(&d->watch, d->watch_ms);
     const struct deploy_report *r = &d->report;
     struct agent_state *a = d->all->agent;
     unsigned facts = r->turn | (d->repairs ? DEPLOY_REPAIRS : 0);
@@ -162,8 +182,8 @@ static unsigned find_facts(struct deploy *d, struct str *lack)
         facts |= DEPLOY_QUIET;
     else if (phase == DEPLOY_FINISHING)
         d->is_late = deploy_now_ms(d) - d->state.since_ms >= d->state.deadline_ms;
-    if (verdict != DEPLOY_UNDECIDED)
-        facts |= verdict == DEPLOY_GOOD ? DEPLOY_CALLS_GOOD : DEPLOY_CALLS_BAD;
+    if (phase == DEPLOY_WATCHING)
+        facts |= find_verdict(d, (facts & DEPLOY_ALONE) != 0);
     return phase >= DEPLOY_STARTING && phase < DEPLOY_FAILED ? facts | find_health(d, lack) : facts;
 }
 
@@ -184,12 +204,26 @@ static void describe_wait(struct deploy *d, struct str lack)
         DETAIL(d, "%s, which is deploying %.*s", r->host, STR_ARG(d->name.service));
 }
 
+static void describe_slowness(struct deploy *d)
+{
+    const struct deploy_watch *w = &d->watch;
+    const struct deploy_slowness s =
+        deploy_latency_judge(&w->latency, &w->before.durations, w->watched_ms, d->watch_ms);
+
+    DETAIL(d, "its calls take %u ms, against %u ms %s; if it is still warming up, raise --watch",
+           s.median_ms, s.usual_ms, s.is_by_peers ? "at the other instances" : "before the deploy");
+}
+
 static void describe_calls(struct deploy *d)
 {
     const enum deploy_verdict verdict = deploy_watch_judge(&d->watch, d->watch_ms);
     const uint64_t stuck = verdict == DEPLOY_HANGS ? d->watch.stuck : 0;
     struct deploy_tally *own = &d->watch.own;
 
+    if (verdict == DEPLOY_SLOW) {
+        describe_slowness(d);
+        return;
+    }
     deploy_tally_add(own, (struct deploy_tally){stuck, {stuck}, stuck});
     DETAIL(d, "%llu of its %llu calls %s",
            (unsigned long long)own->errors[verdict == DEPLOY_REJECTS ? DEPLOY_4XX : DEPLOY_5XX],
@@ -210,9 +244,13 @@ static void describe_failure(struct deploy *d, enum deploy_phase from, unsigned 
         DETAIL(d, "another deploy has replaced it");
     else if (code == EXIT_CONFLICT && (facts & DEPLOY_ABANDONED))
         DETAIL(d, "the deploy was interrupted");
+    else if (*d->lost_route && (code == EXIT_CONFLICT || code == EXIT_CALLS_FAIL))
+        DETAIL(d, "%s", d->lost_route);
     else if (code == EXIT_CONFLICT)
         DETAIL(d, "the deploy of %.*s has failed on %s; weft status says how to go on",
                STR_ARG(d->name.service), r->host);
+    else if (code == EXIT_UNREACHABLE && from == DEPLOY_WATCHING)
+        DETAIL(d, "it was not watched, because no server has confirmed that callers use it again");
     else if (code == EXIT_UNREACHABLE)
         DETAIL(d, "no server gives this host a turn (%.400s); --force deploys without one", r->why);
     else if (code == EXIT_TIMEOUT)
@@ -297,6 +335,8 @@ static void enter(struct deploy *d, enum deploy_phase from)
         deploy_tally_add(&d->during, deploy_calls_take(d).own);
         deploy_calls_read_pages(d);
         d->watch = (struct deploy_watch){.before = d->watch.before};
+        d->offers_before = a->uplink ? a->uplink->offers_sent : 0;
+        d->known_ms = d->counted_ms = 0;
         buf_clear(&d->report.cursors);
     }
     (void)deploy_apply_hold(d);

@@ -2,8 +2,10 @@
 
 #include <math.h>
 
-#define CLEAR    6.9 /* the evidence of a chance of 1 in 1,000 */
-#define DOUBTFUL 3.0 /* 1 in 20 */
+#include "proxy/telemetry/calls/call_comparison.h"
+
+#define CLEAR    CALL_EVIDENCE_CLEAR
+#define DOUBTFUL CALL_EVIDENCE_DOUBTFUL
 /* A doubt prolongs the watch to three times its length, and at least to these times. */
 #define DOUBT_MS   15000
 #define WAITING_MS 60000 /* if it answers some calls while others wait */
@@ -100,30 +102,13 @@ static bool has_peers(const struct deploy_watch *w)
     return w->others.calls >= DEPLOY_WATCH_CALLS_MIN;
 }
 
-/* The estimate is higher by its standard deviation, and a quarter if there are no calls. */
-static double estimate(double share, uint64_t calls)
-{
-    return (share * (double)calls + sqrt(share * (double)calls) + 1) / ((double)calls + 4);
-}
-
-static double usual_share(const struct deploy_watch *w, enum deploy_error e)
+static struct call_baseline usual_share(const struct deploy_watch *w, enum deploy_error e)
 {
     const struct deploy_tally before = has_peers(w) ? (struct deploy_tally){0} : w->before.own;
     const double expected = w->errors[e].expected / (double)MAX(w->own.calls, 1);
 
-    return estimate(fmax(fmax(share_of(w->others, e), expected), share_of(before, e)),
-                    w->others.calls + before.calls);
-}
-
-/* Return the negative logarithm of the chance of so many errors, or 0 if they are few. */
-static double evidence(uint64_t errors, uint64_t calls, double usual, double least)
-{
-    const double share = (double)errors / (double)MAX(calls, 1), p = fmax(usual, least / 2);
-
-    if (share < 2 * p)
-        return 0;
-    return (double)errors * log(share / p) +
-           (errors < calls ? (double)(calls - errors) * log((1 - share) / (1 - p)) : 0);
+    return (struct call_baseline){fmax(fmax(share_of(w->others, e), expected), share_of(before, e)),
+                                  w->others.calls + before.calls};
 }
 
 static bool have_lasted(const struct deploy_watch *w, enum deploy_error e)
@@ -132,14 +117,14 @@ static bool have_lasted(const struct deploy_watch *w, enum deploy_error e)
 }
 
 /* Brief errors are over after three times their usual distance. */
-static double evidence_of(const struct deploy_watch *w, enum deploy_error e, double usual,
-                          double least)
+static double evidence_of(const struct deploy_watch *w, enum deploy_error e,
+                          struct call_baseline usual, double least)
 {
     const uint64_t errors = w->errors[e].answered, until = w->errors[e].calls_at_last;
 
     if (!have_lasted(w, e) && (w->own.calls - until) * errors >= 3 * until)
         return 0;
-    return evidence(errors, w->own.calls, usual, least);
+    return call_compare_errors(errors, w->own.calls, usual, least);
 }
 
 /* Only their pages tell the 4xx of a bad version from those of a scanner. */
@@ -152,12 +137,13 @@ static double evidence_of_4xx(const struct deploy_watch *w, bool by_peers)
     if (by_peers && (w->known.calls == 0 || known >= LEAST_OTHER))
         return evidence_of(w, DEPLOY_4XX, usual_share(w, DEPLOY_4XX), LEAST_OTHER);
     return 2 * known > 1
-               ? evidence_of(w, DEPLOY_4XX, estimate(before, w->before.own.calls), NEARLY_ALL)
+               ? evidence_of(w, DEPLOY_4XX, (struct call_baseline){before, w->before.own.calls},
+                             NEARLY_ALL)
                : 0;
 }
 
 /* Stuck requests are taken for long polls where the baseline has some too. */
-enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t watch_ms)
+static enum deploy_verdict judge_errors(const struct deploy_watch *w, int64_t watch_ms)
 {
     const uint64_t failed = w->own.errors[DEPLOY_5XX];
     const bool has_served = failed + w->own.errors[DEPLOY_4XX] < w->own.calls;
@@ -165,9 +151,10 @@ enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t wat
     const int64_t doubt_ms = has_served && w->waiting > 0 && !polls ? WAITING_MS : DOUBT_MS;
     const bool is_last = w->watched_ms >= MAX(3 * watch_ms, doubt_ms);
     const uint64_t waiting = polls ? 0 : is_last ? w->stuck : w->waiting;
-    const double usual = usual_share(w, DEPLOY_5XX);
-    const bool is_down = (!has_served && failed + waiting > 0) ||
-                         evidence(waiting, w->own.calls + waiting, usual, LEAST_OTHER) >= DOUBTFUL;
+    const struct call_baseline usual = usual_share(w, DEPLOY_5XX);
+    const bool is_down =
+        (!has_served && failed + waiting > 0) ||
+        call_compare_errors(waiting, w->own.calls + waiting, usual, LEAST_OTHER) >= DOUBTFUL;
     const bool is_avoided = w->before.had_failures && w->own.calls == 0 && w->others.calls > 0;
     const double enough = w->watched_ms < watch_ms ? 2 * CLEAR : CLEAR; /* it looks every second */
     double fails = evidence_of(w, DEPLOY_5XX, usual, LEAST_5XX);
@@ -180,9 +167,9 @@ enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t wat
     if (w->watched_ms < watch_ms || watch_ms == 0)
         return watch_ms ? DEPLOY_UNDECIDED : DEPLOY_GOOD;
     /* An outage of the peers delays the verdict, but is no baseline. */
-    fails = fmax(fails, evidence_of(w, DEPLOY_5XX, estimate(0, 0), LEAST_5XX));
+    fails = fmax(fails, evidence_of(w, DEPLOY_5XX, (struct call_baseline){0}, LEAST_5XX));
     rejects = fmax(rejects, has_served ? 0 : evidence_of_4xx(w, false));
-    if (evidence(w->own.unanswered, w->own.calls, usual, NEARLY_ALL) >= CLEAR)
+    if (call_compare_errors(w->own.unanswered, w->own.calls, usual, NEARLY_ALL) >= CLEAR)
         return DEPLOY_HANGS;
     if (!is_last)
         return is_down || is_avoided || fmax(fails, rejects) >= DOUBTFUL ? DEPLOY_UNDECIDED
@@ -190,4 +177,38 @@ enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t wat
     if (is_down || fails >= CLEAR)
         return 2 * w->own.unanswered + waiting > failed ? DEPLOY_HANGS : DEPLOY_FAILS;
     return rejects >= CLEAR ? DEPLOY_REJECTS : DEPLOY_GOOD;
+}
+
+/* A monitor causes as many errors at each instance, however few other calls this one gets. */
+static struct deploy_watch without_monitors(const struct deploy_watch *all)
+{
+    struct deploy_watch w = *all;
+
+    for (enum deploy_error e = 0; w.peers > 0 && e < DEPLOY_ERRORS; e++) {
+        const uint64_t errors = w.addressed.errors[e], usual = w.others.errors[e] / w.peers;
+        const uint64_t unanswered = e == DEPLOY_5XX ? w.addressed.unanswered : 0;
+
+        if (usual == 0 || 2 * w.others.errors[e] >= w.others.calls ||
+            errors > usual + usual / 4 + 2)
+            continue;
+        w.own.calls -= errors;
+        w.own.errors[e] -= errors;
+        w.own.unanswered -= unanswered;
+        w.errors[e].answered -= errors - unanswered;
+    }
+    return w;
+}
+
+enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t watch_ms)
+{
+    const struct deploy_watch judged = without_monitors(w);
+    const enum deploy_verdict verdict = judge_errors(&judged, watch_ms);
+    struct deploy_slowness s;
+
+    if (verdict != DEPLOY_GOOD || watch_ms == 0)
+        return verdict;
+    s = deploy_latency_judge(&w->latency, &w->before.durations, w->watched_ms, watch_ms);
+    if (s.kind == SLOWNESS_NONE)
+        return DEPLOY_GOOD;
+    return s.kind == SLOWNESS_LASTING ? DEPLOY_SLOW : DEPLOY_UNDECIDED;
 }

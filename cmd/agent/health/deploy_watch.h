@@ -4,14 +4,13 @@
  *
  * Callers avoid an instance that fails, so it may get few calls. An unclear result therefore
  * extends the watch, and so does an outage of all instances. One that then still serves no call,
- * fails most, or keeps many waiting, is bad whatever is usual.
+ * fails most, or keeps many waiting, is bad whatever is usual. So is a slow one (deploy_latency.h).
  *
  * Threads:   pure, any.
- * Source:    the chance is Chernoff's bound for the tail of a binomial distribution.
  */
 #pragma once
 
-#include "mesh/base/base.h"
+#include "cmd/agent/health/deploy_latency.h"
 
 #define DEPLOY_WATCH_BRIEF_MS  3000
 #define DEPLOY_WATCH_CALLS_MIN 10u /* fewer calls are no evidence that a version is good */
@@ -27,9 +26,12 @@ struct deploy_tally {
 struct deploy_watch {
     /* `known` is a sample of the calls for pages that the instance served before the deploy. */
     struct deploy_tally own, known, others;
+    struct deploy_tally addressed; /* those of `own` that came by address */
+    uint64_t peers;                /* the most instances that `others` was counted at */
     struct deploy_past {
         struct deploy_tally own, known;
         bool had_stuck, had_failures; /* the second: callers may still avoid it */
+        struct call_counts durations; /* of `known` */
     } before;
     struct deploy_errors {
         /* the errors expected among its calls, at the other instances' error rate in each period */
@@ -37,12 +39,20 @@ struct deploy_watch {
         int64_t first_ms, last_ms;
         uint64_t answered, calls_at_last;
     } errors[DEPLOY_ERRORS];
-    int64_t watched_ms;
+    struct deploy_latency latency;
+    int64_t watched_ms;      /* without the time in which callers may not have used it */
     uint64_t waiting, stuck; /* its requests without a response, as in call_counts.h */
     bool have_others_stuck;
 };
 
-enum deploy_verdict { DEPLOY_UNDECIDED, DEPLOY_GOOD, DEPLOY_FAILS, DEPLOY_REJECTS, DEPLOY_HANGS };
+enum deploy_verdict {
+    DEPLOY_UNDECIDED,
+    DEPLOY_GOOD,
+    DEPLOY_FAILS,
+    DEPLOY_REJECTS,
+    DEPLOY_HANGS,
+    DEPLOY_SLOW
+};
 
 void deploy_tally_add(struct deploy_tally *to, struct deploy_tally more);
 /* Has `t` fewer errors, beyond chance? */

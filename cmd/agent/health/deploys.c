@@ -69,6 +69,7 @@ static struct deploy *add(struct deploys *all, struct str id, struct str text, c
     d->lease_ms = read_number(n, "leaseMs", 0);
     d->state.since_ms = d->heard_ms = deploy_now_ms(d);
     map_init(&d->pages);
+    map_init(&d->groups);
     buf_init(&d->report.cursors, LIMIT_API_BODY_BYTES);
     buf_init(&d->warnings, LIMIT_API_BODY_BYTES / 4);
     d->next = all->first;
@@ -86,6 +87,7 @@ static void drop(struct deploy **at)
     buf_done(&d->report.cursors);
     buf_done(&d->warnings);
     map_done(&d->pages);
+    map_done(&d->groups);
     sockdiag_close(&d->sockets);
     mem_free(d->former_listeners.all);
     mem_free(d->listeners.all);
@@ -109,6 +111,16 @@ static bool may_be_container(const struct agent_state *a, const struct service_n
     return !name->instance.n && agent_allows_container(&a->settings, name->ns, name->service);
 }
 
+static const char *result_of(const struct deploy *d)
+{
+    if (d->state.exit_code == EXIT_DONE)
+        return d->has_command_ended ? "ok" : "interrupted";
+    if (d->state.exit_code >= EXIT_COMMAND_FAILED ||
+        (d->state.exit_code == EXIT_UNREACHABLE && d->state.phase == DEPLOY_FAILED))
+        return "failed";
+    return d->command_ms || d->has_command_ended ? "replaced" : "not run";
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct deploys *all = CONTAINER(t, struct deploys, task);
@@ -124,7 +136,8 @@ static void run(struct task *t, unsigned notes)
             deploy_step(d, d->state.phase == DEPLOY_FAILED && is_removed ? DEPLOY_DISMISSED : 0);
             deploy_report_step(d);
             if (d->state.phase >= DEPLOY_RECOVERING)
-                deploy_audit_close(d);
+                audit_queue_close_deploy(drains_audit(all->drains), d->id, result_of(d),
+                                         d->state.exit_code, d->detail);
         }
         if (d->state.phase < DEPLOY_FAILED)
             pause_ms = READINESS_POLL_MS;
@@ -158,6 +171,16 @@ static void write_state(const struct deploy *d, struct json_writer *w)
     json_cstr(w, "detail", d->detail);
 }
 
+static void write_groups(const struct deploy *d, struct json_writer *w)
+{
+    const struct map_entry *e;
+
+    json_array(w, "groups");
+    for (size_t i = 0; (e = map_each(&d->groups, &i));)
+        json_str(w, NULL, e->key);
+    json_end(w);
+}
+
 void deploys_save(const struct deploys *all)
 {
     struct buf b;
@@ -183,6 +206,8 @@ void deploys_save(const struct deploys *all)
         json_flag(&w, "wasUnused", d->was_unused);
         json_flag(&w, "commandEnded", d->has_command_ended);
         json_flag(&w, "hasDrain", d->is_of_0_6);
+        json_flag(&w, "withoutServer", !d->has_met_server);
+        write_groups(d, &w);
         json_end(&w);
     }
     json_end(&w);
@@ -216,6 +241,9 @@ static void load_one(struct deploys *all, const struct node *n)
     d->was_unused = node_is_true(n, "wasUnused");
     d->has_command_ended = node_is_true(n, "commandEnded");
     d->is_of_0_6 = node_is_true(n, "hasDrain");
+    d->has_met_server = !node_is_true(n, "withoutServer");
+    for (const struct node *group = node_first(n, "groups"); group; group = group->next)
+        (void)map_put(&d->groups, group->text, d);
     str_fit(d->detail, sizeof(d->detail), node_text(n, "detail"));
     if (phase == DEPLOY_WATCHING)
         (void)deploy_look_at_listeners(d, true);
@@ -229,7 +257,6 @@ void deploys_reload(struct deploys *all)
 
     if (!all || all->agent->settings.standalone_dir)
         return;
-    deploy_audit_reload(all->audit);
     list = state_file_load(all->agent->files, &file, &saved);
     for (const struct node *n = list ? list->first : NULL; n; n = n->next)
         load_one(all, n);
@@ -297,6 +324,9 @@ static void supersede(struct deploy *former, struct deploy *d)
         deploy_step(d, DEPLOY_GRANTED);
         d->was_unused = former->was_unused;
         d->repairs |= former->state.phase >= DEPLOY_RUNNING || former->repairs;
+        d->has_met_server |= former->has_met_server;
+        for (size_t i = 0; (e = map_each(&former->groups, &i));)
+            (void)map_put(&d->groups, e->key, d);
     }
     if (has_failed(former))
         keep_other_failures(former, &d->name);
@@ -392,7 +422,9 @@ static bool is_over(const struct deploy *d)
     const struct uplink *u = d->all->agent->uplink;
 
     return d->state.phase >= DEPLOY_RECOVERING && d->report.is_done &&
-           (!uplink_is_up(u) || (uplink_callers_know(u) && !deploy_audit_is_pending(d)) ||
+           (!uplink_is_up(u) ||
+            (uplink_callers_know(u) &&
+             !audit_queue_is_pending(drains_audit(d->all->drains), d->id)) ||
             deploy_now_ms(d) - d->state.since_ms > TOLD_MS);
 }
 
@@ -408,6 +440,8 @@ static void write_progress(const struct deploy *d, struct buf *out)
     json_bool(&w, "unchecked", s && !readiness_has_check(d->all->agent->readiness, s));
     json_str(&w, "warnings", buf_str(&d->warnings));
     json_int(&w, "watchedMs", d->watch.watched_ms);
+    json_flag(&w, "awaitsCallers",
+              d->state.phase == DEPLOY_WATCHING && !d->known_ms && !d->needs_no_server);
     json_uint(&w, "heldMs", d->held_ms);
     json_bool(&w, "drained", s && drains_has(d->all->drains, s));
     write_tally(&w, "instance", d->watch.own);
@@ -431,7 +465,7 @@ static enum deploy_answer answer_to(const struct deploy *d, const struct node *r
     return is_end && d->state.exit_code == EXIT_DONE ? DEPLOY_ANSWER_GO : DEPLOY_ANSWER_STOP;
 }
 
-int deploys_handle(struct deploys *all, const struct node *request, const struct deploy_user *user,
+int deploys_handle(struct deploys *all, const struct node *request, const struct audit_user *user,
                    bool is_waiting, struct buf *out, enum deploy_answer *answer, struct err *err)
 {
     const struct str failure = node_text(request, "commandFailure");
@@ -443,7 +477,7 @@ int deploys_handle(struct deploys *all, const struct node *request, const struct
         return -1;
     if (!d) {
         d = begin(all, request, is_waiting);
-        deploy_audit_open(d, user, node_text(request, "sudoUser"));
+        audit_queue_open_deploy(drains_audit(all->drains), d->id, d->text, user);
     }
     d->pid = d->lease_ms ? 0 : user->pid;
     d->heard_ms = deploy_now_ms(d);
@@ -518,7 +552,6 @@ struct deploys *deploys_new(struct agent_state *a, struct health *h, struct drai
     all->agent = a;
     all->health = h;
     all->drains = drains;
-    all->audit = deploy_audit_new(a);
     task_init(&all->task, a->loop, run);
     timer_init(&all->timer, &all->task, 1);
     deploys_reload(all);
@@ -532,7 +565,6 @@ void deploys_free(struct deploys *all)
         return;
     while (all->first)
         drop(&all->first);
-    deploy_audit_free(all->audit);
     map_done(&all->agent->held_ports);
     map_init(&all->agent->held_ports);
     timer_stop(&all->timer);

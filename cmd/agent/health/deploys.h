@@ -4,7 +4,8 @@
  * resort of its callers, and the calls that still arrive are held (proxy/upstream/hold.h) until it
  * is healthy again, or until the timeout. So a service with a single instance, and a host without a
  * server, need no special handling. The instance must then stay healthy, and serve its calls
- * (deploy_watch.h). deploy_rules.c has all transitions.
+ * (deploy_watch.h) for a time that begins when callers know of it. deploy_rules.c has all
+ * transitions.
  *
  * A failed instance stays a last resort until its next deploy, `weft undrain`, or its removal.
  *
@@ -18,6 +19,7 @@
  */
 #pragma once
 
+#include "cmd/agent/health/audit_queue.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 #include "mesh/schema/model.h"
@@ -33,11 +35,6 @@ void deploys_free(struct deploys *all);
 /* Replace the deploys with the saved ones, after another process may have changed them. */
 void deploys_reload(struct deploys *all);
 
-/* The process at the agent's socket. */
-struct deploy_user {
-    int64_t uid, pid;
-};
-
 /* What the state of a deploy means to the sender of a request. */
 enum deploy_answer {
     DEPLOY_ANSWER_WAIT,
@@ -47,10 +44,10 @@ enum deploy_answer {
 
 /* Begin or continue the deploy of a request by `user`, and write its state as JSON. The request has
  * "id". The first also has "service", and may have "maxUnavailable", "deadlineMs", "timeoutMs",
- * "watchMs", "leaseMs", "force" and "sudoUser". After the command it has "commandEnded", and
+ * "watchMs", "leaseMs" and "force". After the command it has "commandEnded", and
  * perhaps "commandFailure". A repeated request changes nothing. With `is_waiting`, the lease is
  * the timeout unless the request names one. */
-int deploys_handle(struct deploys *all, const struct node *request, const struct deploy_user *user,
+int deploys_handle(struct deploys *all, const struct node *request, const struct audit_user *user,
                    bool is_waiting, struct buf *out, enum deploy_answer *answer,
                    struct err *err) MUST_USE;
 /* Validate, once, a request whose response will be delayed. Its client looks only at the status, so

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "cmd/agent/disk/state_file.h"
+#include "cmd/agent/health/audit_queue.h"
 #include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/readiness.h"
 #include "cmd/agent/health/withdrawals.h"
@@ -53,6 +54,7 @@ struct drain {
 
 struct drains {
     struct agent_state *agent;
+    struct audit_queue *audit;
     struct drain *first;
     struct task task;
     struct timer timer;
@@ -543,6 +545,7 @@ int drains_end(struct drains *d, struct str service, int64_t wait_ms, struct err
 
 void drains_reload(struct drains *d)
 {
+    audit_queue_reload(d->audit);
     drop(d, IN_FORCE);
     load(d);
 }
@@ -563,6 +566,11 @@ void drains_handle(struct drains *d, const struct node *msg, bool is_end)
 }
 
 /* ---- interface ---- */
+
+struct audit_queue *drains_audit(const struct drains *d)
+{
+    return d->audit;
+}
 
 bool drains_has(const struct drains *d, const struct local_service *s)
 {
@@ -656,6 +664,7 @@ struct drains *drains_new(struct agent_state *a)
     struct drains *d = MEM_NEW(struct drains);
 
     d->agent = a;
+    d->audit = audit_queue_new(a);
     task_init(&d->task, a->loop, run);
     timer_init(&d->timer, &d->task, 1);
     load(d);
@@ -667,6 +676,7 @@ void drains_free(struct drains *d)
     if (!d)
         return;
     drop(d, ~0u);
+    audit_queue_free(d->audit);
     timer_stop(&d->timer);
     task_forget(&d->task);
     mem_free(d);

@@ -23,6 +23,7 @@
 #include "mesh/schema/model.h"
 
 struct agent_state;
+struct audit_queue;
 struct drains;
 struct node;
 struct problems;
@@ -31,7 +32,8 @@ struct problems;
 #define DRAIN_PROPAGATION_MS 1000  /* for the beginning or the end of a drain to reach callers */
 
 struct drains *drains_new(struct agent_state *a);
-void drains_free(struct drains *d); /* NULL is fine, here and below */
+void drains_free(struct drains *d);                       /* NULL is fine, here and below */
+struct audit_queue *drains_audit(const struct drains *d); /* deploys use it too; not of NULL */
 /* `service` is a name as in service_name.h. An empty one means every service and gateway of this
  * host, including later ones, and ends every drain. ERR_MISSING: this host has no such service, or
  * it is not drained. */

@@ -5,7 +5,11 @@
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
 #include "cmd/cli/drain_warning.h"
+#include "mesh/expr/match.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/kinds/destination_rule.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/object.h"
 #include "mesh/schema/service_name.h"
 #include "mesh/snapshot/snapshot.h"
 
@@ -19,18 +23,48 @@ void last_instance_ask(struct agent_state *a, const struct drains *d)
     }
 }
 
-/* An empty version stands for any. */
-static bool is_served_elsewhere(const struct agent_state *a, struct str key, struct str version)
+static bool is_served_elsewhere(const struct agent_state *a, struct str key,
+                                const struct labels *wanted)
 {
     for (size_t i = 0; i < a->catalog.workload_count; i++) {
         const struct workload *x = a->catalog.workloads[i];
 
         if (str_eq(x->service, key) && !str_eq(x->host_id, a->self.host_id) && !x->withdrawn.n &&
-            !x->is_last_resort &&
-            (!version.n || str_eq(labels_get(&x->labels, STR("version")), version)))
+            !x->is_last_resort && labels_match(&x->labels, wanted))
             return true;
     }
     return false;
+}
+
+static bool has_other_host(const struct agent_state *a, struct str key)
+{
+    return is_served_elsewhere(a, key, &(const struct labels){0});
+}
+
+/* Is it the last of its version, or of a subset that this agent knows? */
+static bool is_last_of_kind(const struct agent_state *a, const struct local_service *s,
+                            struct str key)
+{
+    struct label version = {STR("version"), labels_get(&s->labels, STR("version"))};
+    bool is = !is_served_elsewhere(a, key, &(const struct labels){&version, version.value.n > 0});
+    struct str fqdn = key, ns;
+    struct arena arena;
+
+    (void)str_cut(&fqdn, '/', &ns); /* a key has both */
+    arena_init(&arena);
+    for (size_t i = 0; !is && i < a->catalog.object_count; i++) {
+        const struct object *o = a->catalog.objects[i];
+        const struct destination_rule *r = o->spec;
+
+        if (o->meta.kind->id != KIND_DESTINATION_RULE ||
+            !match_host(model_fqdn(&arena, r->host, o->meta.ns, a->catalog.domain), fqdn))
+            continue;
+        for (size_t k = 0; !is && k < r->subsets_count; k++)
+            is = labels_match(&s->labels, &r->subsets[k].labels) &&
+                 !is_served_elsewhere(a, key, &r->subsets[k].labels);
+    }
+    arena_done(&arena);
+    return is;
 }
 
 static bool is_served(const struct agent_state *a, const struct drains *d, struct str key)
@@ -39,7 +73,7 @@ static bool is_served(const struct agent_state *a, const struct drains *d, struc
         if (str_eq(a->self.services[i].key, key) && !drains_has(d, &a->self.services[i]))
             return true;
     }
-    return is_served_elsewhere(a, key, STR_NONE);
+    return has_other_host(a, key);
 }
 
 /* The services of services.d have no key yet. Empty for one that is refused. */
@@ -116,15 +150,13 @@ static bool write_last(struct agent_state *a, const struct health *h, struct str
     json_array(w, by_version ? "lastOfVersion" : "last");
     for (size_t i = 0; i < a->local.service_count; i++) {
         const struct local_service *s = &a->local.services[i];
-        const struct str version = labels_get(&s->labels, STR("version"));
         struct str key;
 
         if (s->is_gateway || agent_is_refused(a, s) || !takes_all(a, h, service, s))
             continue;
         key = look_up(a, s);
         is_pending |= key.n == 0;
-        if (key.n && !is_served_elsewhere(a, key, version) &&
-            is_served_elsewhere(a, key, STR_NONE) == by_version)
+        if (key.n && is_last_of_kind(a, s, key) && has_other_host(a, key) == by_version)
             json_strf(w, NULL, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name));
     }
     json_end(w);
@@ -136,13 +168,10 @@ void last_instance_preview(struct agent_state *a, const struct health *h, struct
 {
     bool is_pending;
 
-    json_object(w, NULL);
     is_pending = write_last(a, h, service, false, w);
     is_pending |= write_last(a, h, service, true, w);
     json_bool(w, "pending", is_pending && a->uplink);
-    json_bool(w, "telling", uplink_is_up(a->uplink) && !uplink_callers_know(a->uplink));
     json_bool(w, "needsForce", false);
-    json_end(w);
 }
 
 /* Is `s` the first of its service here, and are all of them drained? */
@@ -174,11 +203,11 @@ bool last_instance_warn(struct agent_state *a, const struct drains *d, struct st
             continue;
         key = look_up(a, s);
         is_known &= key.n > 0;
-        if (key.n && !is_served_elsewhere(a, key, labels_get(&s->labels, STR("version"))))
+        if (key.n && is_last_of_kind(a, s, key))
             buf_printf(out, "warning: %s\n",
                        str_cstr(drain_local_warning(
                            arena_printf(&arena, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name)),
-                           is_served_elsewhere(a, key, STR_NONE), service, &arena)));
+                           has_other_host(a, key), service, &arena)));
     }
     arena_done(&arena);
     return is_known;

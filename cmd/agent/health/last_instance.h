@@ -20,8 +20,8 @@ void last_instance_ask(struct agent_state *a, const struct drains *d);
  * invalidates pointers into the catalog. */
 void last_instance_write(struct agent_state *a, const struct drains *d,
                          const struct local_service *s, struct json_writer *w);
-/* Write what a drain of `service`, or of all if it is empty, would do: "last" has the services
- * that it would leave without an instance, and "pending" says that an answer is still awaited. */
+/* Write members that say what a drain of `service`, or of all if it is empty, would do. "last" has
+ * the services that it would leave without an instance, unless they are "pending". */
 void last_instance_preview(struct agent_state *a, const struct health *h, struct str service,
                            struct json_writer *w);
 /* After a drain of `service` has begun, add a line for each service or version that it has left

@@ -27,6 +27,7 @@
 #include "cmd/agent/link/requests.h"
 #include "cmd/agent/local/admin.h"
 #include "cmd/agent/local/dependents.h"
+#include "cmd/agent/local/drain_preview.h"
 #include "cmd/agent/local/held_replies.h"
 #include "cmd/agent/local/host_problems.h"
 #include "cmd/agent/local/metrics_page.h"
@@ -41,6 +42,7 @@
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
+#include "cmd/cli/drain_checks.h"
 #include "cmd/cli/drain_warning.h"
 #include "cmd/cli/openapi_request.h"
 #include "mesh/base/limits.h"
@@ -657,6 +659,14 @@ static void page_drains(struct agent_parts *a, struct serve_request *r)
     buf_done(&b);
 }
 
+static void audit_drain(struct agent_parts *a, const struct serve_request *r, const char *action, const struct page_query *q)
+{
+    struct audit_user user = {r->uid, r->pid, STR_NONE};
+
+    (void)http_get(r->head, STR(AUDIT_SUDO_HEADER), &user.sudo); /* it is optional */
+    audit_queue_add_drain(drains_audit(a->drains), action, q->service, q->reason, &user);
+}
+
 static void post_drain(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
     const int64_t deadline_ms = q->deadline_ms < 0 ? DRAIN_DEADLINE_MS : q->deadline_ms;
@@ -664,12 +674,17 @@ static void post_drain(struct agent_parts *a, struct serve_request *r, const str
 
     if (r->uid < 0)
         serve_answer(r, 403, "text/plain", STR("draining needs the agent's socket\n"));
+    else if (drain_check_reason(q->reason, &err))
+        serve_answer(r, 400, "text/plain", str_from(err.text));
     else if (str_eq(r->path, STR("/drain/shutdown"))) {
+        if (!drains_all(a->drains))
+            audit_drain(a, r, "shutdown", q);
         drains_begin_shutdown(a->drains, deadline_ms);
         serve_answer(r, 200, "text/plain", STR("draining\n"));
     } else if (drains_begin(a->drains, q->service, deadline_ms, &err))
         serve_answer(r, 404, "text/plain", str_from(err.text));
     else {
+        audit_drain(a, r, "drain", q);
         last_instance_ask(a->state, a->drains);
         held_replies_add(a->admin->held, r, SERVER_WORD_MS, reply_to_drain);
     }
@@ -678,21 +693,15 @@ static void post_drain(struct agent_parts *a, struct serve_request *r, const str
 static void page_drain_preview(struct agent_parts *a, struct serve_request *r)
 {
     struct arena arena;
-    struct buf b;
-    struct json_writer w = json_writer(&b);
 
     arena_init(&arena);
-    buf_init(&b, LIMIT_API_BODY_BYTES);
-    last_instance_preview(a->state, a->health, query_text(r, STR("service"), &arena), &w);
-    answer_json(r, &b);
-    buf_done(&b);
+    drain_preview_reply(a, r, query_text(r, STR("service"), &arena), false);
     arena_done(&arena);
 }
 
 static void post_drain_preview(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
-    drains_announce(a->drains, q->service);
-    page_drain_preview(a, r);
+    drain_preview_reply(a, r, q->service, true);
 }
 
 /* With `wait`, the status says whether the pipeline may go on. */
@@ -720,7 +729,7 @@ static bool reply_to_deploy(struct agent_parts *a, struct serve_request *r, bool
     buf_init(&b, LIMIT_API_BODY_BYTES);
     is_waiting = query_text(r, STR("wait"), &arena).n > 0;
     if (json_read(arena_str(&arena, r->body), &arena, &request, &err) ||
-        deploys_handle(a->state->deploys, request, &(struct deploy_user){r->uid, r->pid}, is_waiting, &b, &answer, &err)) {
+        deploys_handle(a->state->deploys, request, &(struct audit_user){r->uid, r->pid, node_text(request, "sudoUser")}, is_waiting, &b, &answer, &err)) {
         refuse_deploy(r, &err);
     } else if (is_last || answer != DEPLOY_ANSWER_WAIT) {
         buf_addc(&b, '\n');
@@ -749,10 +758,12 @@ static void post_undrain(struct agent_parts *a, struct serve_request *r, const s
 {
     struct err err;
 
-    if (drains_end(a->drains, q->service, MAX(q->deadline_ms, 0), &err))
+    if (drains_end(a->drains, q->service, MAX(q->deadline_ms, 0), &err)) {
         serve_answer(r, 404, "text/plain", str_from(err.text));
-    else
-        serve_answer(r, 200, "text/plain", STR("in use\n"));
+        return;
+    }
+    audit_drain(a, r, "undrain", q);
+    serve_answer(r, 200, "text/plain", STR("in use\n"));
 }
 
 static void post_release(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
@@ -860,12 +871,12 @@ static const struct page pages[] = {
      "a name the whole host. The response warns of a last instance."},
     {"/drain/shutdown", ON(SOCKET), page_drains, .change = post_drain, .input = &page_takes_shutdown,
      .what = "POST ?deadline=10s performs weft drain --all --shutdown."},
-    {"/undrain", ON(SOCKET), .change = post_undrain, .input = &page_takes_drain,
+    {"/undrain", ON(SOCKET), .change = post_undrain, .input = &page_takes_undrain,
      .what = "POST ?service=NAME ends a drain. /drain lists it as returning until the service is healthy, "
      "or until a few seconds after &deadline=0s."},
     {"/drain/preview", ON(SOCKET), page_drain_preview, .change = post_drain_preview, .input = &page_takes_preview,
-     .what = "?service=NAME lists the services that this drain would leave without an instance. POST "
-     "also makes them a last resort for 2 s, so that a drain on another host does not count on them."},
+     .what = "?service=NAME lists what this drain would leave without an instance, and who would bypass it. POST "
+     "also makes the instances a last resort for 2 s, so that a drain on another host does not count on them."},
     {"/deploy", ON(SOCKET), .change = post_deploy, .input = &page_takes_deploy,
      .what = "POST begins, follows or ends a [deploy](http-api.md#deploys)."},
     {"/heartbeat", ON(SOCKET), .change = post_heartbeat, .input = &page_takes_heartbeat,

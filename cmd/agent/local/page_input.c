@@ -21,6 +21,7 @@
 #define DEADLINE                                                                                   \
     {"deadline", REQUEST_DURATION, AT(deadline_ms), .if_empty = "the default applies",             \
      .about = "How long a drain waits for connections (30s by default), or its end for health."}
+#define REASON {"reason", REQUEST_TEXT, AT(reason), .about = "A text for the audit log."}
 
 const struct page_input page_takes_nothing = {0};
 
@@ -38,9 +39,11 @@ const struct page_input page_takes_service = {
     .takes_service_keys = true};
 
 /* A mistyped request must not pass for one about the whole host. */
-const struct page_input page_takes_drain = {.query = ROWS(SERVICE_OR_HOST, DEADLINE),
+const struct page_input page_takes_drain = {.query = ROWS(SERVICE_OR_HOST, DEADLINE, REASON),
                                             .strict_without = "service"};
-const struct page_input page_takes_shutdown = {.query = ROWS(DEADLINE),
+const struct page_input page_takes_undrain = {.query = ROWS(SERVICE_OR_HOST, DEADLINE),
+                                              .strict_without = "service"};
+const struct page_input page_takes_shutdown = {.query = ROWS(DEADLINE, REASON),
                                                .strict_without = "service"};
 const struct page_input page_takes_preview = {.query = ROWS(SERVICE_OR_HOST)};
 
@@ -71,7 +74,7 @@ const struct page_input page_takes_port = {
     .query = ROWS({"port", REQUEST_COUNT, AT(port), .is_required = true, .max = UINT16_MAX})};
 
 static const struct page_input *const inputs[] = {
-    &page_takes_level,  &page_takes_generation, &page_takes_service, &page_takes_drain,
+    &page_takes_level,  &page_takes_generation, &page_takes_service, &page_takes_undrain,
     &page_takes_deploy, &page_takes_heartbeat,  &page_takes_port};
 
 /* Those of the pages that only read, and those by which the server's routes limit a change. */

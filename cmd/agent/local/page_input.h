@@ -12,7 +12,7 @@ struct serve_request;
 
 /* The parameters of all pages. */
 struct page_query {
-    struct str service, failure, level;
+    struct str service, failure, level, reason;
     int64_t deadline_ms, wait_ms; /* -1 if absent */
     int64_t generation, port;
 };
@@ -25,8 +25,8 @@ struct page_input {
 };
 
 extern const struct page_input page_takes_nothing, page_takes_level, page_takes_generation,
-    page_takes_service, page_takes_drain, page_takes_shutdown, page_takes_preview,
-    page_takes_deploy, page_takes_heartbeat, page_takes_port;
+    page_takes_service, page_takes_drain, page_takes_undrain, page_takes_shutdown,
+    page_takes_preview, page_takes_deploy, page_takes_heartbeat, page_takes_port;
 
 /* Fill in `out` with texts in `a`, and have the response carry the warnings. Returns false after
  * refusing the request. */

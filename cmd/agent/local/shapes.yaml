@@ -276,6 +276,8 @@ POST /deploy:
 
 DrainPreview:
   last lastOfVersion: string[]
+  lastOfRoute?: string[]. Sentences about the routes that would lose their last instance. Only a server knows them.
+  bypassed?: string[]. Sentences about callers by address, likewise.
   pending telling: boolean
   needsForce: boolean. Always false.
   warnings?: string[]
@@ -286,6 +288,7 @@ Deploy:
   exitCode: integer. That of `weft deploy`.
   detail warnings: string
   over late unchecked drained: boolean
+  awaitsCallers?: boolean. The watch has not begun, because callers do not know yet that the instance is back.
   watchedMs heldMs: integer
   instance others before during: DeployCalls
 

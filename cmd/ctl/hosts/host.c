@@ -200,7 +200,7 @@ static const struct flag drain_flags[] = {
     {"deadline", 'd', FLAG_TEXT, "DURATION",
      "Time after which connections that are still open are closed (default 30s)."},
     {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."},
-    DRAIN_LAST_FLAGS,
+    DRAIN_FLAGS,
     JSON_FLAG,
     CALL_SOCKET_FLAG,
 };

@@ -44,6 +44,8 @@ static int ask(struct call *c, const char *action, const char *deadline, bool an
         json_cstr(&w, "service", c->args->rest[1]);
     if (deadline)
         json_cstr(&w, "deadline", deadline);
+    if (str_eq(str_from(action), STR("/drain")) && !announces)
+        json_str_if(&w, "reason", str_from(args_text(c->args, "reason", "")));
     json_flag(&w, "announce", announces);
     json_end(&w);
     forget_response(c);
@@ -103,7 +105,7 @@ static struct drain_target target_of(const struct args *a)
                                  str_from(a->rest_count > 1 ? a->rest[1] : "")};
 }
 
-/* Returns true if the service would have no instance left, of any version. */
+/* Returns true if the service would have no instance left. */
 static bool warn_if_last(struct call *c, const struct node *item)
 {
     const struct drain_target t = target_of(c->args);
@@ -111,7 +113,7 @@ static bool warn_if_last(struct call *c, const struct node *item)
 
     if (warning.n)
         fprintf(stderr, "warning: %.*s\n", STR_ARG(warning));
-    return warning.n && !drain_leaves_instance(&t, item);
+    return warning.n > 0;
 }
 
 static int list_instances(struct call *c)
@@ -151,10 +153,24 @@ static int check_last_instances(struct call *c)
     }
     for (const struct node *n = code < 0 ? node_first(c->root, "items") : NULL; n; n = n->next)
         has_last |= warn_if_last(c, n);
+    if (code < 0)
+        code = ask(c, "/drain?dryRun", NULL, false);
+    has_last |= code < 0 && drain_print_warnings(node_first(c->root, "lastOfRoute"));
     if (!has_last || code >= 0)
         return code;
     code = drain_check_last(c->args);
     return code == EXIT_DONE ? -1 : code;
+}
+
+/* Asked last, so that the server has the latest calls. */
+static void name_bypassing_callers(const struct args *a)
+{
+    struct call c;
+
+    call_init(&c, a);
+    if (ask(&c, "/drain?dryRun", NULL, false) < 0)
+        (void)drain_print_warnings(node_first(c.root, "bypassed"));
+    (void)call_done(&c, EXIT_DONE); /* the drain is made in any case */
 }
 
 int host_drain_run(const struct args *a)
@@ -164,7 +180,7 @@ int host_drain_run(const struct args *a)
     bool waits;
     int code;
 
-    if (!drain_check_last_flags(a))
+    if (!drain_check_flags(a))
         return EXIT_USAGE;
     call_init(&c, a);
     code = check_last_instances(&c);
@@ -174,6 +190,8 @@ int host_drain_run(const struct args *a)
             duration_parse(str_from(args_text(a, "deadline", DEADLINE)), &ns);
     if (waits)
         code = wait_for_drain(&c, ns / 1000000);
+    if (code < 0)
+        name_bypassing_callers(a);
     if (code >= 0 || output_response(a, &c.body))
         return call_done(&c, MAX(code, EXIT_DONE));
     if (waits)

@@ -20,6 +20,7 @@
 #define POLL_US      50000
 #define SLOW_POLL_US 250000 /* in the queue */
 #define NO_AGENT_MS  30000  /* for an agent that restarts */
+#define UNTOLD_MS    2000   /* after its return, until the wait for the callers is printed */
 #define UNHEALTHY_MS 10000  /* after the command, until the wait for health is printed */
 
 struct run {
@@ -32,7 +33,7 @@ struct run {
     char awaited[ERR_TEXT_MAX]; /* as last printed */
     struct buf warnings;        /* those that were printed, each with its newline */
     struct buf request;
-    bool has_told_lack;
+    bool has_told_lack, has_told_wait;
     /* When each step was seen; 0: not yet. */
     int64_t turn_ms, command_ms, command_end_ms, healthy_ms;
 };
@@ -281,7 +282,7 @@ static void show_progress(const struct run *r, const struct node *state)
                         STR_ARG(node_text(state, "detail")));
     else if (is_in(state, "watching") && r->healthy_ms)
         output_progress("watching (%.0f s): %.*s calls, %.*s failed",
-                        seconds(now_ms - r->healthy_ms),
+                        seconds((int64_t)node_uint(state, "watchedMs")),
                         STR_ARG(node_text(state, "instance.calls")),
                         STR_ARG(node_text(state, "instance.failed")));
 }
@@ -313,6 +314,11 @@ static int follow(struct run *r, const struct node *state)
     if (is_in(state, "watching ended") && r->command_end_ms && !r->healthy_ms && !detail.n) {
         r->healthy_ms = screen_now_ms();
         print_return(r, state);
+    }
+    if (node_is_true(state, "awaitsCallers") && r->healthy_ms && !r->has_told_wait &&
+        screen_now_ms() - r->healthy_ms >= UNTOLD_MS) {
+        r->has_told_wait = true;
+        printf("waiting for a server to tell callers that it is back\n");
     }
     (void)fflush(stdout);
     show_progress(r, state);
@@ -368,7 +374,7 @@ static const struct flag flags[] = {
      "own start."},
     {"timeout", 't', FLAG_TEXT, "DURATION",
      "How long to hold calls, to wait for health after the command, and to wait for other "
-     "instances that are down (default 2m)."},
+     "instances that are down or for a server (default 2m)."},
     {"watch", 'w', FLAG_TEXT, "DURATION",
      "How long it must stay healthy and serve its calls (default 30s)."},
     {"force", 0, FLAG_SWITCH, NULL,
@@ -386,9 +392,9 @@ const struct command deploy_command = {
     "COMMAND, waits until the instance is healthy, and watches its calls. Calls that no other "
     "instance can take are held meanwhile. It can be started on all hosts at once.\n\n"
     "The exit code is 9 if COMMAND fails, and 10 if the instance does not become and stay healthy. "
-    "It is 11 if the instance serves no call, or if its share of 5xx or 4xx is clearly higher than "
-    "at the other instances or, without them, than before. Callers use a failed instance only if "
-    "no "
+    "It is 11 if the instance serves no call, leaves a route without an instance, or is clearly "
+    "worse in errors or latency than the other instances or, without them, than before. It is 3 if "
+    "the instance cannot be watched for lack of a server. Callers use a failed instance only if no "
     "other is available. Until it is deployed again or undrained, deploys of other instances exit "
     "with 5.\n\n"
     "COMMAND is not run if too many instances stay down for all of --timeout (exit code 8), or if "

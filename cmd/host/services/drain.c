@@ -35,8 +35,40 @@ static bool read_target(const struct args *a, struct buf *path)
     return true;
 }
 
+static struct str preview_path(const struct args *a, struct arena *arena)
+{
+    struct buf path;
+    struct str text;
+
+    buf_init(&path, LIMIT_TARGET_BYTES);
+    buf_adds(&path, "/drain/preview");
+    if (a->rest_count)
+        agent_page_add_parameter(&path, "service", a->rest[0]);
+    text = arena_str(arena, buf_str(&path));
+    buf_done(&path);
+    return text;
+}
+
+/* Asked last, so that the server has the latest calls. Returns true if there are any. */
+static bool name_bypassing_callers(const struct args *a)
+{
+    struct arena arena;
+    bool has_any;
+
+    if (args_has(a, "shutdown"))
+        return false;
+    arena_init(&arena);
+    has_any = drain_print_warnings(
+        node_first(agent_page_try(a, preview_path(a, &arena), STR_NONE, &arena), "bypassed"));
+    arena_done(&arena);
+    return has_any;
+}
+
 static void print_drained(const struct args *a, const struct node *n)
 {
+    const char *callers =
+        !node_is_true(n, "unconfirmed") && name_bypassing_callers(a) ? "other callers" : "callers";
+
     if (node_is_true(n, "unconfirmed"))
         fprintf(stderr,
                 "warning: no server has confirmed the drain, so it is not known whether another "
@@ -48,14 +80,14 @@ static void print_drained(const struct args *a, const struct node *n)
         return;
     }
     if (a->rest_count)
-        output_text("%s is drained: callers do not use it until weft undrain %s\n", a->rest[0],
+        output_text("%s is drained: %s do not use it until weft undrain %s\n", a->rest[0], callers,
                     a->rest[0]);
     else if (args_has(a, "shutdown"))
         output_text("this host is drained for its shutdown\n");
     else
-        output_text(
-            "all services of this host are drained: callers do not use them until weft undrain "
-            "--all\n");
+        output_text("all services of this host are drained: %s do not use them until weft undrain "
+                    "--all\n",
+                    callers);
     drain_print_closed(n);
 }
 
@@ -102,43 +134,47 @@ static const struct node *read_preview(const struct args *a, struct str path, bo
     return preview;
 }
 
-/* Return EXIT_DONE if the drain may begin. */
+static bool warn_of_last(const struct args *a, const struct node *first, bool is_of_version,
+                         struct arena *arena)
+{
+    const struct str drained = str_from(a->rest_count ? a->rest[0] : "");
+
+    for (const struct node *n = first; n; n = n->next)
+        fprintf(stderr, "warning: %s\n",
+                str_cstr(drain_local_warning(n->text, is_of_version, drained, arena)));
+    return first != NULL;
+}
+
+/* Return EXIT_DONE if the drain may begin. Without a server, any version may be needed. */
 static int check_last_instances(const struct args *a)
 {
     const struct node *preview;
+    const char *lack = NULL;
     struct arena arena;
-    struct buf path;
-    int code = EXIT_DONE;
+    struct str path;
+    bool is_last;
 
     arena_init(&arena);
-    buf_init(&path, LIMIT_TARGET_BYTES);
-    buf_adds(&path, "/drain/preview");
-    if (a->rest_count)
-        agent_page_add_parameter(&path, "service", a->rest[0]);
-    preview = read_preview(a, buf_str(&path), false, &arena);
-    if (preview && !node_first(preview, "last") && !node_is_true(preview, "pending") &&
-        !args_has(a, "force"))
-        preview = read_preview(a, buf_str(&path), true, &arena);
-    for (int of_version = 0; of_version <= 1; of_version++) {
-        for (const struct node *n = node_first(preview, of_version ? "lastOfVersion" : "last"); n;
-             n = n->next)
-            fprintf(stderr, "warning: %s\n",
-                    str_cstr(drain_local_warning(
-                        n->text, of_version, str_from(a->rest_count ? a->rest[0] : ""), &arena)));
-    }
-    if (node_first(preview, "last"))
-        code = drain_check_last(a);
-    else if (node_is_true(preview, "pending"))
+    path = preview_path(a, &arena);
+    preview = read_preview(a, path, false, &arena);
+    if (preview && !node_first(preview, "last") && !node_first(preview, "lastOfRoute") &&
+        !node_is_true(preview, "pending") && !args_has(a, "force"))
+        preview = read_preview(a, path, true, &arena);
+    is_last = warn_of_last(a, node_first(preview, "last"), false, &arena);
+    is_last |= drain_print_warnings(node_first(preview, "lastOfRoute"));
+    if (!node_path(preview, "lastOfRoute") &&
+        warn_of_last(a, node_first(preview, "lastOfVersion"), true, &arena))
+        lack = "a server that knows whether a route needs this version";
+    if (!is_last && node_is_true(preview, "pending")) {
         fprintf(stderr, "warning: " DRAIN_UNKNOWN_WARNING "\n");
-    if (code == EXIT_DONE && args_has(a, "keep-last") &&
-        (!preview || node_is_true(preview, "pending"))) {
-        fprintf(stderr, "weft: nothing was drained; --keep-last needs %s\n",
-                preview ? "a server that names the other instances" : "a running agent");
-        code = EXIT_UNREACHABLE;
+        lack = "a server that names the other instances";
     }
-    buf_done(&path);
+    lack = preview ? lack : "a running agent";
     arena_done(&arena);
-    return code;
+    if (is_last || !lack || !args_has(a, "keep-last"))
+        return is_last ? drain_check_last(a) : EXIT_DONE;
+    fprintf(stderr, "weft: nothing was drained; --keep-last needs %s\n", lack);
+    return EXIT_UNREACHABLE;
 }
 
 static int await_drain(const struct args *a, const char *deadline)
@@ -162,7 +198,7 @@ static int drain_run(const struct args *a)
     int code = EXIT_USAGE;
 
     if ((is_shutdown && args_refuse(a, "force keep-last", "with --shutdown")) ||
-        !drain_check_last_flags(a))
+        !drain_check_flags(a))
         return EXIT_USAGE;
     buf_init(&path, LIMIT_TARGET_BYTES);
     buf_init(&answer, LIMIT_API_BODY_BYTES);
@@ -172,12 +208,16 @@ static int drain_run(const struct args *a)
     else if (read_target(a, &path))
         code = is_shutdown ? EXIT_DONE : check_last_instances(a);
     agent_page_add_parameter(&path, "deadline", deadline);
+    if (*args_text(a, "reason", ""))
+        agent_page_add_parameter(&path, "reason", args_text(a, "reason", ""));
     if (code == EXIT_DONE)
         code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
-    if (code == EXIT_DONE && args_has(a, "no-wait"))
+    if (code == EXIT_DONE && args_has(a, "no-wait")) {
+        (void)name_bypassing_callers(a);
         print_state(a, "draining");
-    else if (code == EXIT_DONE)
+    } else if (code == EXIT_DONE) {
         code = await_drain(a, deadline);
+    }
     buf_done(&answer);
     buf_done(&path);
     return code;
@@ -236,7 +276,7 @@ static const struct flag drain_flags[] = {
      "Only requests in progress are waited for. "
      "weft-drain.service does this at a shutdown."},
     {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."},
-    DRAIN_LAST_FLAGS,
+    DRAIN_FLAGS,
     JSON_FLAG,
     AGENT_SOCKET_FLAG,
 };
@@ -253,7 +293,8 @@ const struct command drain_commands[] = {
      "Callers use other instances from now on. Then connections are asked to end, and those that "
      "remain at the deadline are closed.\n"
      "The service stays out of use, also after a restart, until weft undrain. The command warns if "
-     "it drains the last instance of a service. With --keep-last it fails instead; it then also "
+     "it drains the last instance of a service or of a route, and names the callers that bypass "
+     "the drain. With --keep-last it fails instead; it then also "
      "fails if it cannot find out whether another instance is available. To restart a service, use "
      "weft deploy.\n\n"
      "  weft drain web --keep-last\n  weft drain shop/web --deadline 5m\n  weft drain --all",

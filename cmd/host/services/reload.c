@@ -3,9 +3,11 @@
 #include "cmd/host/services/reload.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/prctl.h>
 
 #include "cmd/agent/config/settings.h"
+#include "cmd/agent/health/audit_queue.h"
 #include "cmd/cli/machine.h"
 #include "cmd/cli/output.h"
 #include "cmd/host/services/dependents.h"
@@ -41,8 +43,13 @@ int agent_request(const struct args *args, const char *method, struct str path, 
                   struct buf *answer)
 {
     const char *socket = args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH);
+    const struct http_field sudo = {.name = STR(AUDIT_SUDO_HEADER),
+                                    .value = str_from(getenv("SUDO_USER"))};
     const struct fetch_request r = {.server = {.unix_path = socket},
                                     .method = str_from(method),
+                                    .fields = &sudo,
+                                    .field_count =
+                                        sudo.value.n > 0 && str_is_printable_ascii(sudo.value),
                                     .path = path,
                                     .host = STR("weft"),
                                     .body = body,

@@ -1,6 +1,9 @@
 #include "cmd/server/hosts/deploy_turns.h"
 
+#include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/format/json.h"
+#include "mesh/format/json_writer.h"
 
 struct turn {
     struct turn *next; /* the later one */
@@ -8,12 +11,14 @@ struct turn {
     struct turn_report report;
     struct str stopped_by; /* the host that has failed while this one waited */
     int64_t began_ms, heard_ms;
+    int64_t ends_ms; /* once its lease has been found expired; else 0 */
     bool is_blocked; /* by instances that are down, so later ones may pass it */
 };
 
 struct deploy_turns {
     struct turn *first;
     int64_t opens_ms;
+    bool is_restored;
 };
 
 bool turn_report_covers(const struct turn_report *r, const struct turn_instance *x)
@@ -53,6 +58,18 @@ static struct turn *turn_new(const struct turn_report *r, int64_t now_ms)
     return x;
 }
 
+/* The silence may be that of this server, so a host with a turn gets time to report again. */
+static bool has_lapsed(struct turn *x, int64_t now_ms)
+{
+    if (now_ms - x->heard_ms <= DEPLOY_LEASE_MS)
+        return false;
+    if (x->report.state != TURN_WAITING && x->ends_ms == 0) {
+        x->report.state = TURN_ACTIVE;
+        x->ends_ms = now_ms + DEPLOY_RENEWAL_MS;
+    }
+    return now_ms >= x->ends_ms;
+}
+
 /* Drop the turns that have lapsed or that the report replaces, and return its own. That is NULL if
  * it has ended. */
 static struct turn *renew(struct deploy_turns *t, const struct turn_report *r, int64_t now_ms)
@@ -65,7 +82,7 @@ static struct turn *renew(struct deploy_turns *t, const struct turn_report *r, i
         const bool is_same = str_eq((*at)->report.id, r->id);
         const bool is_over = is_related && (has_ended ? is_same : !is_same);
 
-        if (is_over || now_ms - (*at)->heard_ms > DEPLOY_LEASE_MS) {
+        if (is_over || (!(is_related && is_same) && has_lapsed(*at, now_ms))) {
             drop(at);
             continue;
         }
@@ -75,8 +92,10 @@ static struct turn *renew(struct deploy_turns *t, const struct turn_report *r, i
     }
     if (!own && !has_ended)
         own = *at = turn_new(r, now_ms);
-    if (own)
+    if (own) {
         own->heard_ms = now_ms;
+        own->ends_ms = 0;
+    }
     return own;
 }
 
@@ -185,11 +204,64 @@ struct turn_answer deploy_turns_report(struct deploy_turns *t, const struct turn
     return answer;
 }
 
+struct str deploy_turns_format(const struct deploy_turns *t, struct arena *a)
+{
+    struct str text = STR_NONE;
+    bool has_one = false;
+    struct buf b;
+    struct json_writer w = json_writer(&b);
+
+    buf_init(&b, LIMIT_APPLY_BYTES);
+    json_object(&w, NULL);
+    json_array(&w, "turns");
+    for (const struct turn *x = t->first; x; x = x->next) {
+        if (x->report.state == TURN_WAITING)
+            continue;
+        json_object(&w, NULL);
+        json_str(&w, "service", x->report.service);
+        json_str(&w, "host_id", x->report.host_id);
+        json_str(&w, "host", x->report.host);
+        json_str_if(&w, "instance", x->report.instance);
+        json_str(&w, "id", x->report.id);
+        json_end(&w);
+        has_one = true;
+    }
+    json_end(&w);
+    json_end(&w);
+    if (has_one)
+        text = arena_str(a, buf_str(&b));
+    buf_done(&b);
+    return text;
+}
+
+void deploy_turns_restore(struct deploy_turns *t, struct str text, struct arena *a)
+{
+    const bool is_due = !t->is_restored;
+    struct turn **at = &t->first;
+    struct err ignored; /* the row is replaced */
+    struct node *root;
+
+    t->is_restored = true;
+    if (!is_due || t->first || json_read(text, a, &root, &ignored))
+        return;
+    for (const struct node *n = node_first(root, "turns"); n; n = n->next) {
+        const struct turn_report r = {node_text(n, "service"), node_text(n, "host_id"),
+                                      node_text(n, "host"), node_text(n, "instance"),
+                                      .id = node_text(n, "id")};
+        struct turn *x = *at = turn_new(&r, t->opens_ms);
+
+        x->report.state = TURN_ACTIVE;
+        x->heard_ms = t->opens_ms;
+        at = &x->next;
+    }
+}
+
 void deploy_turns_restart(struct deploy_turns *t, int64_t now_ms)
 {
     while (t->first)
         drop(&t->first);
     t->opens_ms = now_ms + DEPLOY_GRACE_MS;
+    t->is_restored = false;
 }
 
 struct deploy_turns *deploy_turns_new(int64_t now_ms)

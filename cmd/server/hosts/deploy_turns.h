@@ -3,8 +3,8 @@
  * Flow:      an agent reports the state of its deploy to the writer, again and again. Waiting
  *            deploys get their turns in the order of their first reports. A failure stops all that
  *            wait, and those that come later, for as long as its agent reports it.
- * Storage:   none. A report lasts for DEPLOY_LEASE_MS. A new writer gives no turn until the agents
- *            have had time to report to it.
+ * Storage:   a turn is stored before it is granted, so that a new writer knows it. Forced deploys
+ *            need no grant, so that writer also gives the agents time to report to it.
  * Threads:   the server's loop. The functions read no clock.
  */
 #pragma once
@@ -13,8 +13,9 @@
 
 /* Limit (Servers): Time for which a host keeps its turn to deploy without renewing it.
  * If exceeded: The turn ends, and an instance that is out of use counts as down. */
-#define DEPLOY_LEASE_MS 20000
-#define DEPLOY_GRACE_MS 3000 /* of a new writer */
+#define DEPLOY_LEASE_MS   20000
+#define DEPLOY_RENEWAL_MS 7000 /* for an agent to give up a report, and to send the next */
+#define DEPLOY_GRACE_MS   3000 /* of a new writer */
 /* A new deploy is stopped by an earlier failure only after this time. If all hosts were given a
  * corrected build at once, the one that failed has begun by then. */
 #define DEPLOY_REPAIR_MS 5000
@@ -49,6 +50,10 @@ struct deploy_turns *deploy_turns_new(int64_t now_ms);
 void deploy_turns_free(struct deploy_turns *t); /* NULL is fine */
 /* This server has become the writer. */
 void deploy_turns_restart(struct deploy_turns *t, int64_t now_ms);
+/* Return the turns that were granted as JSON, or an empty text if there are none. */
+struct str deploy_turns_format(const struct deploy_turns *t, struct arena *a);
+/* Take over the turns of such a text. Only the first call after a restart has an effect. */
+void deploy_turns_restore(struct deploy_turns *t, struct str text, struct arena *a);
 
 /* Record a report. `instances` are all of the service. The texts of the answer are valid until the
  * next call. */

@@ -14,6 +14,7 @@ POLICY = {"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy", "
 LABELLED = {**POLICY, "metadata": {"name": "web", "labels": {"app": "web"}}}
 FILES = "application/vnd.weft.files+json"
 READS = ("POST /v1/explain", "POST /v1/requests", "POST /v1/agent/xds", "POST /v3/", "POST /requests")
+READS += ("POST /v1/agent/drain/preview",)
 SEGMENTS = {"ns": "default", "kind": "authorizationpolicy", "revision": "1"}
 # What a request needs beyond its description in order to succeed.
 QUERIES = {"DELETE /v1/{kind}": {"labelSelector": "app=web"}, "POST /drain": {"service": "web"}}

@@ -369,7 +369,8 @@ def test_it_warns_of_a_command_that_restarts_too_little_or_too_much(m):
     start(a, "echo", MODE="echo")
     start(a, "solo")
     said = inner.end_command().exits(), outer.end_command().exits()
-    assert "warning" not in "".join(said) and ["no health check" in text for text in said] == [True, False]
+    assert all("calls solo by address" in line for line in "".join(said).splitlines() if "warning" in line)
+    assert ["no health check" in text for text in said] == [True, False]
 
 
 @pytest.mark.parametrize("remote", ["", "a", "ab"])
@@ -690,7 +691,7 @@ def test_instances_that_are_out_count_for_deploy_and_drain(m):
     m.wait_apps(m["shop"], API, "a", "b")
 
 
-def test_a_spare_colour_is_not_down_and_the_last_of_a_version_gets_a_warning(m):
+def test_a_spare_colour_is_not_down(m):
     host = m.host("f")
     start(host, "api")
     for colour, port in (("blue", 8000), ("green", 8001)):
@@ -699,7 +700,109 @@ def test_a_spare_colour_is_not_down_and_the_last_of_a_version_gets_a_warning(m):
     m.host("g").service("site", 8000, version="v2").join().settle()
     assert host.weft("drain", "site@green").stderr == ""
     Deploy(host, "site@blue", "--timeout", "20s").end_command().exits()
-    assert "this version of default/site" in host.weft("drain", "site@blue", "--no-wait").stderr
+    assert host.weft("drain", "site@blue", "--no-wait").stderr == ""
+
+
+def test_the_last_instance_that_a_route_needs_is_kept(m):
+    def label(host, version):
+        return host.service("split", 8000, protocol="http", version=version)
+
+    def split(**weights):
+        route = [{"destination": {"host": "split", "subset": v}, "weight": w} for v, w in weights.items()]
+        m.apply(rule("VirtualService", "split", hosts=["split"], http=[{"route": route}]))
+
+    old, new = m.host("old"), m.host("new")
+    for host, version in ((old, "v1"), (new, "v2")):
+        start(label(host, version).join(), "api")
+    subsets = [{"name": v, "labels": {"version": v}} for v in ("v1", "v2")]
+    m.apply(rule("DestinationRule", "split", host="split", subsets=subsets))
+    split(v1=50, v2=50)
+    m.wait_apps(m["shop"], "http://split:8000/", "old", "new")
+    for done in (old.weft("drain", "split", "--keep-last"), m.control.weft("host", "drain", "old", "--keep-last")):
+        assert done.returncode == 5 and "serves the subset v1 of default/split" in done.stderr
+    Deploy(old, "split").end_command().exits()
+    relabelling = Deploy(old, "split").says()
+    assert label(old, "v2").weft("agent", "reload").returncode == 0
+    assert "has left the subset v1 of default/split" in relabelling.end_command().exits(11)
+    assert label(old, "v1").weft("agent", "reload").returncode == 0
+    Deploy(old, "split").end_command().exits()
+    label(old, "v2")
+    assert "not run: its new labels would leave the subset v1" in Deploy(old, "split").exits(5)
+    split(v1=0, v2=100)
+    Deploy(old, "split").end_command().exits()
+    done = old.weft("drain", "split", "--keep-last", "--no-wait")
+    assert (done.returncode, done.stderr) == (0, "")
+    m.delete("virtualservice", "split")
+
+
+def test_callers_by_address_are_named_and_a_scrape_is_left_out(m):
+    host = m.host("direct").service("direct", 8000, protocol="http")
+    start(host.join(), "api")
+    m.wait_service(m["shop"], "http://direct:8000/")
+    url, named = f"http://{host.ip4}:8000/", "calls direct by address"
+    deploy = Deploy(host, "direct", watch="1s").end_command()
+
+    def scrape():
+        return m["shop"].http(url + "status/500", headers={"x-prometheus-scrape-timeout-seconds": "10"})
+
+    wait_until("it ends", lambda: scrape() and not deploy.process.alive(), every=0.1)
+    assert named not in deploy.exits()
+    m["shop"].http(url)
+    wait_until("it is counted", lambda: m.api("POST", "/v1/hosts/direct/drain?dryRun")[1]["bypassed"], every=0.5)
+    assert named in Deploy(host, "direct").end_command().exits()
+    for done in (host.weft("drain", "direct", "-d", "0s"), m.control.weft("host", "drain", "direct", "--no-wait")):
+        assert done.returncode == 0 and named in done.stderr and "weft/calls-by-address" in done.stderr
+
+
+def test_the_watch_begins_when_callers_know_and_keeps_its_turn(m):
+    first = Deploy(m["a"], "api", watch="1s").says()
+    second = Deploy(m["b"], "api").says("waiting for a")
+    with paused(m.server_process):
+        start(m["a"], "api", ALWAYS="/status/500")
+        first.end_command().says("waiting for a server to tell callers")
+        time.sleep(5)  # a report times out
+        assert first.process.alive()
+    watch_calls(first, m["shop"], API).exits(11)
+    assert "command runs" not in second.exits(5)
+    start(m["a"], "api")
+    Deploy(m["a"], "api").end_command().exits()
+    m.wait_apps(m["shop"], API, "a", "b")
+
+
+def test_a_turn_outlasts_a_restart_of_the_server_while_its_host_is_silent(m):
+    first = Deploy(m["a"], "api", watch="10m").end_command().says("healthy")
+    second = Deploy(m["b"], "api").says("waiting for a")
+    with paused(m["a"].agent):
+        m.server_process.stop()
+        m.start_server()
+        time.sleep(5)  # beyond the time in which a new server gives no turn
+        assert "command runs" not in second.text()
+    Deploy(m["a"], "api", "--force").end_command().exits()
+    first.exits(5)
+    second.end_command().exits()
+
+
+@pytest.mark.takes_long
+def test_a_deploy_that_cannot_be_watched_fails(m):
+    deploy = Deploy(m["a"], "api", "--timeout", "5s", watch="1s").says()
+    with paused(m.server_process):
+        assert "it was not watched" in deploy.end_command().exits(3)
+    m.wait_synced()
+    assert m["a"].weft("undrain", "api").returncode == 0
+    m.wait_apps(m["shop"], API, "a", "b")
+
+
+@pytest.mark.takes_long
+def test_a_build_that_stays_slow_is_stopped(m):
+    host = m.host("slow").service("slow", 8000, protocol="http")
+    start(host.join(), "api")
+    start(m.host("fast").service("slow", 8000, protocol="http").join(), "api")
+    m.wait_apps(m["shop"], "http://slow:8000/", "slow", "fast")
+    deploy = Deploy(host, "slow", watch="3s").says()
+    start(host, "api", ALWAYS="/delay/0.5")
+    deploy.end_command()
+    wait_until("it ends", lambda: m["shop"].many("http://slow:8000/", 8) and not deploy.process.alive(), 200)
+    assert "ms at the other instances" in deploy.exits(11)
 
 
 def test_a_dead_instance_fails_calls_unless_a_rule_waits_for_it(m):
@@ -823,3 +926,29 @@ def test_the_audit_log_tells_how_a_deploy_has_ended_without_a_verdict(m):
     deploy.process.kill()
     wait_until("it is not run", lambda: is_logged("not run"), every=0.2)
     other.end_command().exits()
+
+
+def test_the_audit_log_has_each_drain_once_even_if_no_server_was_there(m):
+    a, began = m["a"], m.api("GET", "/v1/audit?limit=1")[1]["items"][0]["n"]
+
+    def rows():
+        items = json.loads(m.control.weft("get", "audit", "--object", "host a ", "-o", "json").stdout)["items"]
+        mine = [r for r in sorted(items, key=lambda r: r["n"]) if r["n"] > began]
+        return [(r["action"], r["actor"].endswith("sudo by ann"), r.get("message", "")) for r in mine]
+
+    def as_ann(*words):
+        return a.weft(*words, "--no-wait", env={"SUDO_USER": "ann"}).returncode
+
+    assert as_ann("drain", "api", "--reason", "two\nlines") == 2
+    assert m.control.weft("host", "drain", "a", "api", "--reason", "new disk", "--no-wait").returncode == 0
+    m.server_process.stop()
+    try:
+        assert as_ann("undrain", "api") == as_ann("drain", "--all", "--reason", "Lüfter") == 0
+        a.agent.stop()
+        a.start_agent()
+        assert as_ann("undrain", "--all") == 0
+    finally:
+        m.start_server()
+    expected = [("host.drain", False, "api: new disk"), ("host.undrain", True, "api")]
+    expected += [("host.drain", True, "Lüfter"), ("host.undrain", True, "")]
+    wait_until("the rows have come", lambda: rows() == expected, every=0.5)

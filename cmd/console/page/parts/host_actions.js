@@ -75,16 +75,19 @@ function lastInstances(host, hosts, versions) {
 function drain(host) {
   /** @type {string[]} */
   let warnings = [];
+  /** @type {string[]} */
+  let bypassed = [];
   confirm({
     title: `Drain ${host.name}?`,
     verb: "Drain",
     async prepare() {
-      ({ warnings } = await change("POST", path`/v1/hosts/${host.id}/drain` + "?dryRun", {}));
+      ({ warnings, bypassed = [] } = await change("POST", path`/v1/hosts/${host.id}/drain` + "?dryRun", {}));
       return true;
     },
     body: () => [
       h("p", {}, `Callers stop sending new calls to ${someOf(host.services)} on this host. Connections that are still open at the deadline are closed.`),
       warnings.map((text) => notice("warn", "Calls will fail.", `${text[0].toUpperCase()}${text.slice(1)}.`)),
+      bypassed.map((text) => notice("warn", "Some calls will still arrive.", `${text}.`)),
       field("Deadline", "deadline", { value: "30s", required: true }),
     ],
     command: ({ deadline }) => commandLine(["host", "drain", host.name], { deadline }),

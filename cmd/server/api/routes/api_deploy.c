@@ -1,8 +1,10 @@
-/* POST /v1/agent/deploy: the turn of a deploy, and the calls of the other instances. */
+/* POST /v1/agent/deploy: the turn of a deploy, who needs the instance, and the others' calls. */
+#include "cmd/server/api/routes/drain_effects.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/hosts/deploy_turns.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/requests.h"
+#include "cmd/server/traffic/traffic.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/schema/instance_state.h"
@@ -10,6 +12,7 @@
 #include "proxy/telemetry/calls/call_json.h"
 #include "proxy/telemetry/calls/record_query.h"
 #include "store/records/registry.h"
+#include "store/records/turn_rows.h"
 
 /* Limit (Servers): Other instances with which `weft deploy` compares a new version.
  * If exceeded: Further ones are left out. */
@@ -67,6 +70,15 @@ static void respond(struct comparison *x)
     free_comparison(x);
 }
 
+static void write_durations(const struct call_counts *c, struct json_writer *w)
+{
+    struct call_counts durations = {.n[COUNTER_SUM_MS] = c->n[COUNTER_SUM_MS]};
+
+    for (size_t i = COUNTER_LATENCY; i < COUNTER_LATENCY + LATENCY_BUCKETS; i++)
+        durations.n[i] = c->n[i];
+    call_json_write(&durations, false, w);
+}
+
 static void on_counts(void *arg, const struct node *answer)
 {
     struct comparison *x = arg;
@@ -82,6 +94,8 @@ static void on_counts(void *arg, const struct node *answer)
     json_uint(&x->writer, "failed", sum.n[COUNTER_FAILED]);
     json_uint(&x->writer, "rejected", sum.n[COUNTER_CLIENT_ERRORS]);
     json_uint(&x->writer, "stuck", sum.n[COUNTER_STUCK]);
+    json_uint(&x->writer, "compared", x->continued.count);
+    write_durations(&sum, &x->writer);
     json_node(&x->writer, "next", node_get(answer, STR("next")));
     respond(x);
 }
@@ -216,6 +230,54 @@ static void write_others(const struct turn_report *r, const struct offers *o, st
     json_uint(w, "serving", serving);
 }
 
+static void write_effects(struct api_call *c, const struct instance_choice *choice,
+                          struct json_writer *w)
+{
+    const struct route_needs needs = drain_effects_needs(c, choice);
+
+    json_array(w, "groups");
+    for (const struct route_need *n = needs.items; n < needs.items + needs.count; n++) {
+        json_object(w, NULL);
+        json_str(w, "name", n->name);
+        json_str(w, "route", n->route);
+        json_object(w, "labels");
+        for (size_t i = 0; i < n->labels.count; i++) {
+            if (labels_have_key(&(const struct labels){n->labels.items, i}, n->labels.items[i].key))
+                continue;
+            json_key(w, n->labels.items[i].key);
+            json_str(w, NULL, n->labels.items[i].value);
+        }
+        json_end(w);
+        json_uint(w, "members", n->chosen);
+        json_uint(w, "serving", n->serving);
+        json_uint(w, "deploying", n->deploying);
+        json_end(w);
+    }
+    json_end(w);
+    json_node(w, "bypassed", drain_effects_bypassed(c, choice));
+}
+
+/* A turn that cannot be stored is not granted, unless no other instance could get it too. */
+static int take_report(struct api_call *c, const struct turn_report *r, const struct offers *o,
+                       struct turn_answer *answer, struct err *err)
+{
+    struct deploy_turns *turns = c->api->deploy_turns;
+    struct str stored, text;
+    bool is_granted;
+
+    if (turn_rows_get(c->server->store, &c->arena, &stored, err))
+        return -1;
+    deploy_turns_restore(turns, stored, &c->arena);
+    *answer = deploy_turns_report(turns, r, o->instances, o->count, loop_now_ms(c->server->loop));
+    is_granted = r->state == TURN_WAITING && answer->verdict == TURN_GRANTED;
+    text = deploy_turns_format(turns, &c->arena);
+    if (str_eq(text, stored))
+        return 0;
+    if (r->state <= TURN_ACTIVE)
+        traffic_refresh(c->api->traffic);
+    return turn_rows_put(c->server->store, text, err) && is_granted && o->count > 1 ? -1 : 0;
+}
+
 void api_deploy(struct api_call *c)
 {
     struct deploy_request q = {.max_unavailable = 1};
@@ -227,12 +289,10 @@ void api_deploy(struct api_call *c)
 
     api_read_body(c, &q);
     o = find_offers(c, q.service);
-    if (read_report(c, &q, &o, &report, &err)) {
+    if (read_report(c, &q, &o, &report, &err) || take_report(c, &report, &o, &answer, &err)) {
         reply_err(c->r, &err);
         return;
     }
-    answer = deploy_turns_report(c->api->deploy_turns, &report, o.instances, o.count,
-                                 loop_now_ms(c->server->loop));
     x = c->r->user = MEM_NEW(struct comparison);
     x->r = c->r;
     buf_init(&x->out, LIMIT_API_BODY_BYTES);
@@ -245,6 +305,8 @@ void api_deploy(struct api_call *c)
         json_uint(&x->writer, "ahead", answer.ahead);
         write_others(&report, &o, &x->writer);
     }
+    if (report.state <= TURN_ACTIVE && answer.verdict == TURN_GRANTED)
+        write_effects(c, &(const struct instance_choice){report.host_id, o.name}, &x->writer);
     if (q.after && report.state == TURN_ACTIVE)
         ask_others(c, &report, &o, q.after, x);
     if (x->question)

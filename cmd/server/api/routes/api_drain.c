@@ -1,6 +1,9 @@
 /* /v1/hosts/{host}/drain and undrain. The writer asks the server with the host's session whether
- * the agent can be drained, writes the audit row, and then has that server send the command. */
+ * the agent can be drained, writes the audit row, and then has that server send the command.
+ * Also /v1/agent/drain/preview, for a drain that is begun on the host. */
+#include "cmd/cli/drain_checks.h"
 #include "cmd/cli/drain_warning.h"
+#include "cmd/server/api/routes/drain_effects.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
@@ -8,6 +11,7 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/receipt.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/traffic/traffic.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/catalog.h"
@@ -128,7 +132,7 @@ void api_add_drain_route(struct api *api, struct peer_route *route)
 /* ---- at the writer ---- */
 
 struct drain_request {
-    struct str service;
+    struct str service, reason;
     int64_t deadline_ms;
     bool announces;
 };
@@ -139,6 +143,8 @@ const struct request_member api_drain_body[] = {
     {"deadline", REQUEST_DURATION, offsetof(struct drain_request, deadline_ms),
      .if_empty = "the deadline is 30s"},
     {"announce", REQUEST_BOOL, .offset = offsetof(struct drain_request, announces)},
+    {"reason", REQUEST_TEXT, offsetof(struct drain_request, reason),
+     .about = "A text for the audit log."},
     {.name = NULL},
 };
 
@@ -156,7 +162,7 @@ struct drain {
     struct str host_id, server_id;
     struct drain_request request;
     struct ledger_audit audit;
-    struct node *warnings;
+    struct node *effects; /* the members that the response has besides the host's */
     bool is_end, is_trial;
     struct peer_call *call;
 };
@@ -199,7 +205,7 @@ static void ask(struct drain *d, bool is_trial)
     buf_done(&b);
 }
 
-/* Respond with the host's object and the warnings. */
+/* Respond with the host's object and the effects. */
 static void reply_with_host(struct drain *d, struct str host)
 {
     struct serve_request *r = d->r;
@@ -209,8 +215,8 @@ static void reply_with_host(struct drain *d, struct str host)
     const int rc = json_read(host, &d->arena, &root, &err);
 
     buf_init(&out, LIMIT_APPLY_BYTES);
-    if (rc == 0 && d->warnings)
-        node_set(root, STR("warnings"), d->warnings);
+    for (const struct node *n = d->effects->first; rc == 0 && n; n = n->next)
+        node_set(root, n->key, node_copy(&d->arena, n));
     if (rc == 0)
         json_write(root, 0, &out);
     free_drain(d);
@@ -305,6 +311,38 @@ static struct node *list_warnings(struct api_call *c, const struct registry_host
     return list;
 }
 
+/* Return an object with "lastOfRoute" and "bypassed". */
+static struct node *find_effects(struct api_call *c, struct str host_id, struct str service)
+{
+    const struct instance_choice choice = {host_id, service_name_read(service)};
+    struct node *effects = node_new(&c->arena, NODE_MAP);
+
+    node_set(effects, STR("lastOfRoute"), drain_effects_on_routes(c, &choice));
+    node_set(effects, STR("bypassed"), drain_effects_bypassed(c, &choice));
+    traffic_refresh(c->api->traffic); /* the commands ask again when the drain is done */
+    return effects;
+}
+
+static struct node *find_warned_effects(struct api_call *c, const struct registry_host *h,
+                                        struct str service)
+{
+    struct node *effects = find_effects(c, h->id, service);
+    struct node *warnings = list_warnings(c, h, service);
+
+    for (const struct node *n = node_first(effects, "lastOfRoute"); n; n = n->next)
+        node_append(warnings, node_string(&c->arena, n->text));
+    node_set(effects, STR("warnings"), warnings);
+    return effects;
+}
+
+static void write_members(const struct node *object, struct json_writer *w)
+{
+    for (const struct node *n = object->first; n; n = n->next) {
+        json_key(w, n->key);
+        json_node(w, NULL, n);
+    }
+}
+
 const char *const api_drain_query[] = {"dryRun", NULL};
 
 static void change_drain(struct api_call *c, const char *action, bool is_end)
@@ -313,13 +351,17 @@ static void change_drain(struct api_call *c, const char *action, bool is_end)
     struct ledger_audit audit;
     struct str id, server;
     const struct registry_host *host;
-    struct node *warnings;
+    struct node *effects;
     struct drain *d;
     struct err err;
 
     if (!api_begin_host_change(c, action, &id, &audit))
         return;
     api_read_body(c, &request);
+    if (drain_check_reason(request.reason, &err)) {
+        reply_err(c->r, &err);
+        return;
+    }
     if (!offers(c->server->registry, id, request.service)) {
         (void)err_set(&err, ERR_MISSING, "the host offers no %s",
                       request.service.n ? "such service" : "service");
@@ -327,15 +369,16 @@ static void change_drain(struct api_call *c, const char *action, bool is_end)
         return;
     }
     host = registry_host(c->server->registry, id);
-    warnings = is_end ? NULL : list_warnings(c, host, request.service);
+    effects =
+        is_end ? node_new(&c->arena, NODE_MAP) : find_warned_effects(c, host, request.service);
     if (api_switch(c, "dryRun")) {
         api_write_host(c, api_begin(c), host);
-        json_node(&c->writer, "warnings", warnings);
+        write_members(effects, &c->writer);
         api_end(c, 200);
         return;
     }
     server = presence_server_of(c->server->presences, id);
-    audit.message = request.service;
+    audit.message = api_join_message(request.service, request.reason, &c->arena);
     d = MEM_NEW(struct drain);
     *d = (struct drain){
         .server = c->server,
@@ -344,7 +387,7 @@ static void change_drain(struct api_call *c, const char *action, bool is_end)
         .server_id = arena_str(&c->arena, server.n ? server : peers_at(c->server->peers, 0)->id),
         .request = request,
         .audit = audit,
-        .warnings = warnings,
+        .effects = effects,
         .is_end = is_end};
     d->arena = c->arena; /* with the texts above */
     arena_init(&c->arena);
@@ -361,4 +404,22 @@ void api_drain_host(struct api_call *c)
 void api_undrain_host(struct api_call *c)
 {
     change_drain(c, "host.undrain", true);
+}
+
+const struct request_member api_drain_preview_body[] = {
+    {"service", REQUEST_TEXT, offsetof(struct drain_request, service),
+     .about = "Without it, the request applies to the whole host."},
+    {.name = NULL},
+};
+
+void api_drain_preview(struct api_call *c)
+{
+    const struct registry_host *h = api_calling_member(c);
+    struct drain_request request = {0};
+
+    if (!h)
+        return;
+    api_read_body(c, &request);
+    write_members(find_effects(c, h->id, request.service), api_begin(c));
+    api_end(c, 200);
 }

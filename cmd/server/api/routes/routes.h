@@ -81,16 +81,21 @@ extern const struct request_member api_approve_body[], api_leave_body[], api_ren
 /* api_host_page.c */
 void api_get_host_page(struct api_call *c);
 
-/* api_deploy_result.c */
+/* api_host_audit.c */
 void api_deploy_result(struct api_call *c);
-extern const struct request_member api_deploy_result_body[];
+void api_drain_record(struct api_call *c);
+extern const struct request_member api_deploy_result_body[], api_drain_record_body[];
+/* Return the host that calls, or NULL after refusing the request. */
+const struct registry_host *api_calling_member(struct api_call *c);
+struct str api_join_message(struct str first, struct str second, struct arena *a); /* by a colon */
 
 /* api_drain.c */
 struct peer_route;
 void api_drain_host(struct api_call *c);
 void api_undrain_host(struct api_call *c);
+void api_drain_preview(struct api_call *c);
 void api_add_drain_route(struct api *api, struct peer_route *route); /* the caller keeps `route` */
-extern const struct request_member api_drain_body[], api_undrain_body[];
+extern const struct request_member api_drain_body[], api_undrain_body[], api_drain_preview_body[];
 extern const char *const api_drain_query[];
 
 /* api_service.c */

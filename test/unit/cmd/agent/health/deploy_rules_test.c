@@ -20,6 +20,7 @@
 #define DEADLINE_MS  3000
 #define TIMEOUT_MS   8000
 #define WATCH_MS     7000
+#define UNSEEN_MS    30000
 #define FINISHING_MS (2 * DEADLINE_MS + 3 * TICK_MS)
 
 enum build { GOOD, NEVER_STARTS, CRASHES, ANSWERS_500, ANSWERS_400, BUILDS };
@@ -153,6 +154,8 @@ static unsigned find_facts(const struct service *s, const struct instance *x)
     facts |= x->is_killed || x->is_suspended ? DEPLOY_ABANDONED : 0;
     facts |= x->repairs ? DEPLOY_REPAIRS : 0;
     facts |= x->was_standby || does_another_serve(s, x) ? DEPLOY_RELIEVED : 0;
+    if (s->now_ms - x->state.since_ms - x->watch.watched_ms >= UNSEEN_MS)
+        facts |= DEPLOY_UNSEEN;
     if (!is_up(s, x))
         facts |= DEPLOY_DOWN | (x->has_former_program ? DEPLOY_FORMER_ENDED : 0);
     else if (s->now_ms >= x->unknown_until_ms)
@@ -284,11 +287,12 @@ static void call(struct service *s, struct instance *x)
 
     own.errors[DEPLOY_5XX] = x->build == ANSWERS_500 ? own.calls : 0;
     own.errors[DEPLOY_4XX] = x->build == ANSWERS_400 ? own.calls : 0;
-    if (x->state.phase != DEPLOY_WATCHING)
+    if (x->state.phase != DEPLOY_WATCHING || (!s->has_server && s->count > 1))
         return;
     x->watch.known.calls += own.calls; /* all are for pages that it has served before */
     x->watch.known.errors[DEPLOY_4XX] += own.errors[DEPLOY_4XX];
-    deploy_watch_add(&x->watch, own, (struct deploy_tally){0}, s->now_ms - x->state.since_ms);
+    deploy_watch_add(&x->watch, own, (struct deploy_tally){0},
+                     MIN(x->watch.watched_ms + TICK_MS, s->now_ms - x->state.since_ms));
 }
 
 static void check_calls(struct service *s)

@@ -208,6 +208,25 @@ TEST(a_scanner_at_one_of_several_instances_is_no_failure)
     CHECK_INT(deploy_watch_judge(&w, WATCH_S * 1000), DEPLOY_REJECTS);
 }
 
+/* Routes send this instance no calls, and each of three others ten in a second. */
+TEST(a_monitor_that_gets_errors_from_every_instance_is_no_failure)
+{
+    for (unsigned i = 0; i < 3 * DEPLOY_ERRORS; i++) {
+        const enum deploy_error e = i % DEPLOY_ERRORS;
+        const bool is_by_name = i / DEPLOY_ERRORS == 1, has_more = i / DEPLOY_ERRORS == 2;
+        struct deploy_tally own = {.calls = has_more ? 5 : 1}, others = {.calls = 33};
+        struct deploy_watch w = {.peers = 3};
+
+        own.errors[e] = own.calls;
+        others.errors[e] = 3;
+        for (int64_t s = 1; s <= WATCH_S; s++) {
+            deploy_watch_add(&w, own, others, s * 1000);
+            deploy_tally_add(&w.addressed, is_by_name ? (struct deploy_tally){0} : own);
+        }
+        CHECK_INT(deploy_watch_judge(&w, WATCH_S * 1000) == DEPLOY_GOOD, !is_by_name && !has_more);
+    }
+}
+
 TEST(the_baseline_has_recurring_errors_and_none_of_an_outage)
 {
     static const struct {

@@ -95,6 +95,41 @@ TEST(a_turn_outlasts_a_new_writer_but_not_the_silence_of_its_host)
     f.now_ms += DEPLOY_LEASE_MS;
     CHECK_INT(report(&f, 1, "a", TURN_WAITING), TURN_QUEUED);
     f.now_ms++;
+    CHECK_INT(report(&f, 1, "a", TURN_WAITING), TURN_QUEUED);
+    f.now_ms += DEPLOY_RENEWAL_MS;
     CHECK_INT(report(&f, 1, "a", TURN_WAITING), TURN_GRANTED);
     deploy_turns_free(f.turns);
+}
+
+/* The host that waits reports first, and the other only when it has given up its last report. */
+TEST(no_turn_is_given_early_after_the_server_has_hung_or_changed)
+{
+    for (unsigned i = 0; i < 2 * 60; i++) {
+        const bool has_changed = i % 2;
+        struct fleet f = fleet_of(1);
+        struct arena a;
+        struct str row;
+
+        arena_init(&a);
+        CHECK_INT(report(&f, 0, "a", TURN_WAITING), TURN_GRANTED);
+        CHECK_INT(report(&f, 1, "a", TURN_WAITING), TURN_QUEUED);
+        row = deploy_turns_format(f.turns, &a);
+        f.now_ms += (int64_t)(i / 2) * 1000;
+        if (has_changed)
+            deploy_turns_restart(f.turns, f.now_ms);
+        for (int64_t ms = 0; ms < (has_changed ? DEPLOY_LEASE_MS : DEPLOY_RENEWAL_MS); ms += 500) {
+            deploy_turns_restore(f.turns, row, &a);
+            CHECK_INT(report(&f, 1, "a", TURN_WAITING), TURN_QUEUED);
+            f.now_ms += 500;
+        }
+        report(&f, 0, "a", TURN_ACTIVE);
+        f.now_ms += DEPLOY_RENEWAL_MS;
+        CHECK_INT(report(&f, 1, "a", TURN_WAITING), TURN_QUEUED);
+        report(&f, 0, "a", TURN_ENDED);
+        CHECK_INT(deploy_turns_format(f.turns, &a).n, 0);
+        deploy_turns_restore(f.turns, row, &a);
+        CHECK_INT(report(&f, 1, "a", TURN_WAITING), TURN_GRANTED);
+        deploy_turns_free(f.turns);
+        arena_done(&a);
+    }
 }

@@ -1,0 +1,36 @@
+/* Rows for the audit log: who has drained or deployed something on this host.
+ *
+ * Flow:      complete rows go to a server in order. One whose response is lost is sent again.
+ * Ownership: drains.c owns the queue.
+ * Threads:   the control thread.
+ * Storage:   deploy-audit.json, while no server accepts the rows.
+ */
+#pragma once
+
+#include "mesh/base/str.h"
+
+struct agent_state;
+struct audit_queue;
+
+#define AUDIT_SUDO_HEADER "x-weft-sudo-user" /* of a request to the agent */
+
+/* The process at the agent's socket. */
+struct audit_user {
+    int64_t uid, pid;
+    struct str sudo; /* who ran sudo, as the process reports it; trusted only from root */
+};
+
+struct audit_queue *audit_queue_new(struct agent_state *a);
+void audit_queue_free(struct audit_queue *q);
+void audit_queue_reload(struct audit_queue *q); /* another process may have changed the file */
+
+/* Record "drain", "undrain" or "shutdown". An empty `service` is the whole host. */
+void audit_queue_add_drain(struct audit_queue *q, const char *action, struct str service,
+                           struct str reason, const struct audit_user *user);
+/* The row of a deploy is complete at its first result. */
+void audit_queue_open_deploy(struct audit_queue *q, struct str id, struct str service,
+                             const struct audit_user *user);
+void audit_queue_close_deploy(struct audit_queue *q, struct str id, const char *result,
+                              int exit_code, const char *detail);
+/* Is the row open, or is a server taking it? */
+bool audit_queue_is_pending(const struct audit_queue *q, struct str id);
