@@ -772,11 +772,12 @@ def test_the_watch_begins_when_callers_know_and_keeps_its_turn(m):
 def test_a_turn_outlasts_a_restart_of_the_server_while_its_host_is_silent(m):
     first = Deploy(m["a"], "api", watch="10m").end_command().says("healthy")
     second = Deploy(m["b"], "api").says("waiting for a")
+    turns = m["b"].agent.text().count("phase=telling")
     with paused(m["a"].agent):
         m.server_process.stop()
         m.start_server()
         time.sleep(5)  # beyond the time in which a new server gives no turn
-        assert "command runs" not in second.text()
+        assert m["b"].agent.text().count("phase=telling") == turns
     Deploy(m["a"], "api", "--force").end_command().exits()
     first.exits(5)
     second.end_command().exits()
