@@ -158,7 +158,7 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/hosts/{host}/drain", ACCESS_ADMIN, api_drain_host,
      .summary = "Drain a host or one of its services", .body = api_drain_body,
      .query = api_drain_query,
-     .details = "`warnings` names the services and versions that no other host serves. 503 if the agent does not confirm the command in time. With `announce`, the "
+     .details = "`warnings` names the services and routes that have no other instance. 503 if the agent does not confirm the command in time. With `announce`, the "
                 "instances only become a last resort for 2 s, so that a drain on another host does "
                 "not count on them."},
     {"POST", "/v1/hosts/{host}/undrain", ACCESS_ADMIN, api_undrain_host,
@@ -393,6 +393,12 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/agent/deploy/result", ACCESS_AGENT, api_deploy_result,
      .summary = "Record a deploy in the audit log", .body = api_deploy_result_body,
      .details = "`result` is ok, failed, not run, replaced or interrupted."},
+    {"POST", "/v1/agent/drain/preview", ACCESS_AGENT, api_drain_preview,
+     .summary = "List the routes and callers that a drain concerns", .body = api_drain_preview_body,
+     .only_reads = true},
+    {"POST", "/v1/agent/drain/record", ACCESS_AGENT, api_drain_record,
+     .summary = "Record a drain in the audit log", .body = api_drain_record_body,
+     .details = "`action` is drain, undrain or shutdown."},
     {"POST", "/v1/agent/leave", ACCESS_AGENT, api_leave,
      .summary = "Remove the calling host", .query = api_leave_query, .body = api_leave_body,
      .details = "A dry run lists the `lastInstances`, the services that no other host serves, and "

@@ -331,7 +331,9 @@ POST /v1/hosts/{host}/rename:
 POST /v1/hosts/{host}/drain:
   200:
     (with): Host
-    warnings?: string[]. The services and versions that no other host serves.
+    warnings?: string[]. The services and routes that have no other instance.
+    lastOfRoute?: string[]. Those of the warnings that are about routes.
+    bypassed?: string[]. Sentences that name the callers by address.
 POST /v1/hosts/{host}/undrain:
   200:
     (with): Host
@@ -925,8 +927,20 @@ POST /v1/agent/deploy:
   200:
     turn?: (granted|queued|blocked|stopped)
     host? why?: string
-    ahead? others? serving? calls? failed? rejected? stuck?: integer
+    ahead? others? serving? calls? failed? rejected? stuck? compared? sumMs?: integer
+    latency?: Latency
+    groups?:
+      - (about): Instances that a route sends calls to. The `members` are those of this deploy.
+        name route: string
+        labels: string{}
+        members serving deploying: integer
+    bypassed?: string[]
     next?: string{}
+POST /v1/agent/drain/preview:
+  200:
+    lastOfRoute bypassed: string[]
+POST /v1/agent/drain/record:
+  200: Empty
 POST /v1/agent/deploy/result:
   200: Empty
 POST /v1/agent/leave:

@@ -501,6 +501,15 @@ void traffic_reply(struct traffic *t, struct serve_request *r, const struct traf
         start_round(t);
 }
 
+void traffic_refresh(struct traffic *t)
+{
+    if (!t)
+        return;
+    t->read_ms = loop_now_ms(t->server->loop);
+    if (!is_fresh(t, t->read_ms) && !t->question)
+        start_round(t);
+}
+
 struct traffic *traffic_new(struct server_state *s, struct questions *questions)
 {
     struct traffic *t = MEM_NEW(struct traffic);

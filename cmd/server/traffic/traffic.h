@@ -32,6 +32,8 @@ struct traffic *traffic_new(struct server_state *s, struct questions *questions)
 void traffic_free(struct traffic *t);
 /* Respond, at once or after the next round. The query is copied. */
 void traffic_reply(struct traffic *t, struct serve_request *r, const struct traffic_query *q);
+/* Begin a round for traffic_history(), unless the last is recent. `t` may be NULL. */
+void traffic_refresh(struct traffic *t);
 /* Write the members of /v1/status about the traffic, if the server collects it. */
 void traffic_write_status(const struct traffic *t, struct json_writer *w);
 /* True if the unhealthy instances of a host may just be restarting: each was serving recently, and
