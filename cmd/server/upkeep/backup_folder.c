@@ -308,7 +308,7 @@ static int copy(struct backup_work *w, const char *dir, struct arena *a, struct 
     return rc ? -1 : write_state(w, a, err);
 }
 
-void backup_folder_work(struct backup_work *w)
+void backup_folder_make(struct backup_work *w)
 {
     const char *dir;
     struct arena a;
@@ -318,7 +318,15 @@ void backup_folder_work(struct backup_work *w)
     if ((w->step == BACKUP_MAKE || file_is_absent(server_path(&a, dir, w->state.file))) &&
         (w->kind == BACKUP_DAILY ? make_daily : make_latest)(w, dir, &a, &w->err))
         w->failed = BACKUP_MAKE;
-    else if (w->command && copy(w, dir, &a, &w->err))
+    arena_done(&a);
+}
+
+void backup_folder_copy(struct backup_work *w)
+{
+    struct arena a;
+
+    arena_init(&a);
+    if (copy(w, server_path(&a, w->state_dir, SERVER_BACKUPS), &a, &w->err))
         w->failed = BACKUP_COPY;
     arena_done(&a);
 }

@@ -5,7 +5,7 @@
  *            The file state.json records the newest daily backup, and latest.json the other. It
  *            does not matter whether they still exist, because the operator's command may have
  *            moved them.
- * Threads:   any. backup_folder_work blocks until its child processes end.
+ * Threads:   any. The work blocks until its child processes end.
  * Units:     *_ms wall clock milliseconds.
  */
 #pragma once
@@ -55,7 +55,7 @@ struct backup_work {
     char *command; /* NULL: none */
     unsigned keep;
     enum backup_kind kind;
-    enum backup_step step; /* BACKUP_MAKE includes the copy */
+    enum backup_step step; /* that is due */
     struct backup_mark mark;
     struct backup_point point;
     int64_t now_ms;
@@ -64,4 +64,8 @@ struct backup_work {
     struct err err;
 };
 
-void backup_folder_work(struct backup_work *w);
+/* Make the file if that is due, or if it is gone. */
+void backup_folder_make(struct backup_work *w);
+/* A new latest.backup may be made meanwhile. latest.json then gets the older state again, which
+ * costs one more backup after a restart. */
+void backup_folder_copy(struct backup_work *w);

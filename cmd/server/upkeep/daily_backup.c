@@ -42,6 +42,14 @@ struct series {
     struct err err;
 };
 
+/* Work on a thread. */
+struct job_slot {
+    struct offload *work;
+    struct series *series; /* NULL without `work` */
+    int64_t began_ms;      /* of the backup, on the loop's clock */
+    bool is_outdated;      /* a newer file was made meanwhile */
+};
+
 struct daily_backup {
     struct server_state *server;
     struct series daily, latest;
@@ -50,17 +58,21 @@ struct daily_backup {
     struct store_watch *watch;
     struct task task;
     struct timer timer;
-    struct offload *work;
-    struct series *working;          /* NULL without `work` */
-    int64_t began_ms, next_check_ms; /* on the loop's clock */
+    struct job_slot making, copying;
+    int64_t next_check_ms; /* on the loop's clock */
     struct problem *problem;
 };
 
 /* ---- making them ---- */
 
-static void work(void *data)
+static void make(void *data)
 {
-    backup_folder_work(data);
+    backup_folder_make(data);
+}
+
+static void copy(void *data)
+{
+    backup_folder_copy(data);
 }
 
 static void release(void *data)
@@ -117,7 +129,7 @@ static void note_failure(struct daily_backup *b, struct series *x, enum backup_s
         loop_now_ms(b->server->loop) + (x == &b->daily ? RETRY_MS : LATEST_GAP_LONG_MS);
 }
 
-static void note_success(struct daily_backup *b, struct series *x)
+static void note_success(struct daily_backup *b, struct series *x, int64_t began_ms)
 {
     const int64_t now_ms = loop_now_ms(b->server->loop);
     const bool is_copied = b->server->settings.backup_command != NULL;
@@ -125,7 +137,7 @@ static void note_success(struct daily_backup *b, struct series *x)
     log_info("%s is done file=%s revision=%lld copied=%d", x->name, x->state.file,
              (long long)x->state.point.revision, is_copied);
     if (x == &b->latest) {
-        x->paused_until_ms = now_ms + latest_backup_gap_ms(now_ms - b->began_ms);
+        x->paused_until_ms = now_ms + latest_backup_gap_ms(now_ms - began_ms);
         if (x->failed && b->daily.failed) /* the cause may be gone */
             b->daily.paused_until_ms = 0;
     } else if (is_copied) {
@@ -135,22 +147,62 @@ static void note_success(struct daily_backup *b, struct series *x)
     x->failed = BACKUP_NOTHING;
 }
 
-static void on_done(void *owner, void *data, const struct err *failure)
+static void finish(struct daily_backup *b, struct job_slot job, enum backup_step failed,
+                   const struct err *err)
+{
+    if (failed)
+        note_failure(b, job.series, failed, err);
+    else
+        note_success(b, job.series, job.began_ms);
+    update_problem(b);
+}
+
+static void on_copied(void *owner, void *data, const struct err *failure)
 {
     struct daily_backup *b = owner;
     const struct backup_work *w = data;
-    struct series *x = b->working;
+    const struct job_slot job = b->copying;
 
-    b->work = NULL;
-    b->working = NULL;
+    b->copying = (struct job_slot){0};
     check_within(b, 0);
+    if (!failure && !job.is_outdated)
+        job.series->state = w->state;
+    finish(b, job, failure ? BACKUP_COPY : w->failed, failure ? failure : &w->err);
+}
+
+static void begin_copy(struct daily_backup *b, struct job_slot job, const struct backup_work *made)
+{
+    struct backup_work *w = MEM_NEW(struct backup_work);
+
+    *w = *made;
+    w->command = str_dup(str_from(made->command));
+    b->copying = job;
+    b->copying.work = offload_start(
+        b->server->loop, &(struct offload_job){str_from(job.series->name), w, copy, release}, 0,
+        on_copied, b);
+}
+
+static void on_made(void *owner, void *data, const struct err *failure)
+{
+    struct daily_backup *b = owner;
+    const struct backup_work *w = data;
+    const struct job_slot job = b->making;
+    const int64_t now_ms = loop_now_ms(b->server->loop);
+
+    b->making = (struct job_slot){0};
+    check_within(b, 0);
+    if (!failure && !w->failed && w->command && !b->copying.work) {
+        begin_copy(b, job, w);
+        return;
+    }
     if (!failure)
-        x->state = w->state;
-    if (failure || w->failed)
-        note_failure(b, x, failure ? BACKUP_MAKE : w->failed, failure ? failure : &w->err);
-    else
-        note_success(b, x);
-    update_problem(b);
+        job.series->state = w->state;
+    if (failure || w->failed || !w->command) {
+        finish(b, job, failure ? BACKUP_MAKE : w->failed, failure ? failure : &w->err);
+        return;
+    }
+    b->copying.is_outdated = b->copying.series == job.series; /* this one is copied later */
+    job.series->paused_until_ms = now_ms + latest_backup_gap_ms(now_ms - job.began_ms);
 }
 
 static struct backup_point find_point(const struct daily_backup *b)
@@ -183,10 +235,9 @@ static void begin(struct daily_backup *b, struct series *x, enum backup_step ste
     w->now_ms = loop_wall_ms(s->loop);
     w->state = x->state;
     b->changed_seq = MIN(b->changed_seq, w->point.seq); /* a new epoch may count anew */
-    b->began_ms = loop_now_ms(s->loop);
-    b->working = x;
-    b->work = offload_start(s->loop, &(struct offload_job){str_from(x->name), w, work, release}, 0,
-                            on_done, b);
+    b->making = (struct job_slot){.series = x, .began_ms = loop_now_ms(s->loop)};
+    b->making.work = offload_start(
+        s->loop, &(struct offload_job){str_from(x->name), w, make, release}, 0, on_made, b);
 }
 
 /* The stored record counts, because a new passphrase is in use here before it is stored. The stages
@@ -265,19 +316,22 @@ static void check(struct task *t, unsigned notes)
     (void)notes; /* there is one timer */
     b->next_check_ms = INT64_MAX;
     check_within(b, CHECK_MS);
-    if (b->work)
+    if (b->making.work)
         return;
     mark = find_mark(b);
     step = backup_folder_due(&b->daily.state, &mark, s->settings.backup_command,
                              loop_wall_ms(s->loop));
-    if (step != BACKUP_NOTHING && loop_now_ms(s->loop) >= b->daily.paused_until_ms) {
+    if (step != BACKUP_NOTHING && !b->copying.work &&
+        loop_now_ms(s->loop) >= b->daily.paused_until_ms) {
         begin(b, &b->daily, step, &mark);
         return;
     }
     step = latest_step(b);
-    if (step == BACKUP_NOTHING)
+    if (step == BACKUP_NOTHING || (step == BACKUP_COPY && b->copying.work))
         return;
     wait_ms = latest_wait_ms(b);
+    if (b->copying.work) /* a command that hangs must not hold up the local file */
+        wait_ms = MAX(wait_ms, b->copying.began_ms + LATEST_GAP_LONG_MS - loop_now_ms(s->loop));
     if (wait_ms > 0)
         check_within(b, wait_ms);
     else
@@ -343,7 +397,8 @@ void daily_backup_free(struct daily_backup *b)
 {
     if (!b)
         return;
-    offload_cancel(b->work);
+    offload_cancel(b->making.work);
+    offload_cancel(b->copying.work);
     store_watch_close(b->watch);
     timer_stop(&b->timer);
     task_forget(&b->task);
@@ -371,23 +426,27 @@ void daily_backup_write_status(const struct daily_backup *b, struct json_writer 
         json_int(w, "backupRevision", latest->point.revision);
 }
 
-static void add_slow_work(const struct daily_backup *b, struct problems *p)
+static void add_slow_work(const struct daily_backup *b, const struct job_slot *job,
+                          struct problems *p)
 {
     const struct server_state *s = b->server;
-    const int64_t took_ms = loop_now_ms(s->loop) - b->began_ms;
-    const bool holds_up_change = b->working == &b->latest || latest_step(b) == BACKUP_MAKE;
+    const int64_t took_ms = loop_now_ms(s->loop) - job->began_ms;
+    const bool holds_up_change = job->series == &b->latest || latest_step(b) != BACKUP_NOTHING;
 
     if (took_ms > HANG_MS)
         problems_add(p, PROBLEM_BACKUP_FAILED,
                      "%s on %s does not end: check its disk, and restart the server",
-                     b->working->name, s->name);
+                     job->series->name, s->name);
+    else if (took_ms > LATE_MS && holds_up_change && job == &b->copying)
+        problems_add(p, PROBLEM_BACKUP_NOT_COPIED,
+                     "%s on %s has run for over a minute, so the last changes are in no copy: "
+                     "check whether backup_command hangs",
+                     job->series->name, s->name);
     else if (took_ms > LATE_MS && holds_up_change)
-        problems_add(
-            p, s->settings.backup_command ? PROBLEM_BACKUP_NOT_COPIED : PROBLEM_BACKUP_FAILED,
-            "%s on %s has run for over a minute, so the last changes may be in no backup: check "
-            "its disk%s",
-            b->working->name, s->name,
-            s->settings.backup_command ? ", and whether backup_command hangs" : "");
+        problems_add(p, PROBLEM_BACKUP_FAILED,
+                     "%s on %s has run for over a minute, so the last changes may be in no "
+                     "backup: check its disk",
+                     job->series->name, s->name);
 }
 
 /* A server that makes backups reports its own failures. For the others, an age is only a note: the
@@ -400,8 +459,8 @@ void daily_backup_problems(const struct daily_backup *b, struct problems *p)
     struct arena a;
 
     arena_init(&a);
-    if (b->working)
-        add_slow_work(b, p);
+    if (b->copying.work || b->making.work)
+        add_slow_work(b, b->copying.work ? &b->copying : &b->making, p);
     if (s->settings.keep_backups == 0 && !last_ms)
         problems_note(p, "no backup is recorded: set keep_backups = 7 in server.ini for a daily "
                          "one, or run weft backup");

@@ -228,21 +228,21 @@ def test_each_change_is_backed_up_and_copied_and_an_idle_mesh_makes_no_backup(si
     assert rows(backups(control)[-1]) == rows(m.dir / f"{len(changes) - 1}.backup"), "the newer one stays"
 
 
-def test_the_latest_backup_stays_whole_while_its_copy_hangs_and_when_the_next_fails(single):
+def test_the_latest_backup_follows_while_its_copy_hangs_and_stays_whole_when_the_next_fails(single):
     m, control, far = single, single.control, single.dir / "far"
     copy_to(m, far, 'touch {far}/began && while [ -e {far}/hang ]; do sleep 0.1; done && cp "$1" {far}/')
     (far / "began").unlink()
     (far / "hang").touch()
     m.apply(entry("first"), sync=False)
     hurry(m, "the copy begins", (far / "began").exists)
-    before = latest(control).read_bytes()
     m.apply(entry("second"), sync=False)
     m.clock.advance(61_000)
     assert status(control)["problemCodes"] == ["backup-not-copied"] and "hangs" in said(control, "problems")
-    assert latest(control).read_bytes() == before
+    hurry(m, "the local file follows", lambda: status(control)["backupRevision"] == m.revision())
+    assert rows(latest(control)) != rows(far / "latest.backup")
     (far / "hang").unlink()
-    hurry(m, "the next follows", lambda: status(control)["backupRevision"] == m.revision())
-    assert not status(control)["problems"]
+    hurry(m, "the copy follows", lambda: (far / "latest.backup").read_bytes() == latest(control).read_bytes())
+    wait_until("it is no problem", lambda: not status(control)["problems"])
 
     before, ini = latest(control).read_bytes(), control.config / "server.ini"
     shutil.move(ini, m.dir / "aside")
