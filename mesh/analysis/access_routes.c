@@ -53,18 +53,28 @@ static bool is_one_path(const struct node *match)
            (node_path(match, "uri.exact") || str_eq(node_text(match, "path.type"), STR("Exact")));
 }
 
-/* A redirect of single pages tells everybody where they have moved. One of a whole prefix, or for
- * some callers, may be what keeps them out. */
+static bool is_only_path(const struct node *match)
+{
+    return match->count == 1 && str_has_word(STR("uri path"), match->first->key) &&
+           !is_any_path(match->first);
+}
+
+/* A redirect of single pages, or of each page below a prefix to its own new path, tells everybody
+ * where they have moved. One of a prefix to a single page, or for some callers, may be what keeps
+ * them out. */
 static bool moves_pages(const struct node *rule)
 {
     const struct node *match = node_first(rule, node_path(rule, "match") ? "match" : "matches"),
                       *filter = node_first(rule, "filters");
+    bool keeps_rest;
 
     while (filter && !node_path(filter, "requestRedirect"))
         filter = filter->next;
     if (!match || !(filter || node_path(rule, "redirect")))
         return false;
-    while (match && is_one_path(match))
+    keeps_rest = filter ? node_path(filter, "requestRedirect.path.replacePrefixMatch")
+                        : node_path(rule, "redirect.prefixRewrite");
+    while (match && (is_one_path(match) || (keeps_rest && is_only_path(match))))
         match = match->next;
     return !match;
 }

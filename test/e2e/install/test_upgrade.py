@@ -97,6 +97,28 @@ def test_three_servers_on_etcd_are_upgraded(order, monkeypatch):
             wait_until(f"{server.name} reports nothing", lambda s=server: s.weft("status").returncode == 0, every=0.5)
 
 
+def test_a_rollback_stops_while_a_server_of_the_last_release_makes_the_changes(monkeypatch):
+    new = binary()
+    monkeypatch.setenv("WEFT_BIN", program_of(LAST))
+    with Mesh() as m:
+        servers = Servers(m, 2)
+        for n in range(3):
+            m.apply(f"apiVersion: v1\nkind: ServiceAccount\nmetadata: {{name: a{n}}}\n")
+        (follower,) = servers.followers()
+        monkeypatch.setenv("WEFT_BIN", new)
+        follower.stop()
+        follower.program = new
+        follower.start()
+        servers.wait_linked()
+        last = m.revision()
+        assert follower.api("POST", f"/v1/revisions/{last - 2}/rollback")[0] == 409
+        for server in servers:
+            done = server.weft("rollback", str(last - 2))
+            assert done.returncode and "too old to tell" in done.stderr, done
+        assert m.revision() == last
+        succeed(follower.weft("rollback", str(last - 1)))
+
+
 @long
 def test_new_servers_on_etcd_go_back_to_the_last_release():
     old = program_of(LAST)

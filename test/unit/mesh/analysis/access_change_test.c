@@ -98,6 +98,13 @@ static const struct {
      SITE("{match: [{uri: {exact: /a}, withoutHeaders: {cookie: {}}}], redirect: {uri: /login}}, "
           "{" TO("web") "}"),
      BACK},
+    {"vs", SITE("{" TO("web") "}"),
+     SITE("{" AT("/old") "redirect: {prefixRewrite: /new}}, {" TO("web") "}"), NEITHER},
+    {"httproute", ROUTE("{" BACKEND("web") "}"),
+     ROUTE("{matches: [{path: {type: PathPrefix, value: /old}}], filters: [{type: RequestRedirect, "
+           "requestRedirect: {path: {type: ReplacePrefixMatch, replacePrefixMatch: /new}}}]}, "
+           "{" BACKEND("web") "}"),
+     NEITHER},
     {"httproute", ROUTE("{" BACKEND("web") "}"),
      ROUTE("{matches: [{path: {type: Exact, value: /old}}], filters: [{type: RequestRedirect, "
            "requestRedirect: {hostname: b.test}}]}, {" BACKEND("web") "}"),
