@@ -98,6 +98,7 @@ struct registry_workload {
     bool keeps_private;           /* as in struct local_service */
     bool is_deploying;            /* likewise */
     bool is_refusing;             /* likewise */
+    bool has_own_tls; /* its program verifies peers itself, and does not learn of revocations */
 };
 
 struct registry_service {

@@ -155,6 +155,7 @@ struct str registry_encode_workloads(struct arena *a, const struct registry_work
         json_flag(w, "member", one->is_member);
         json_flag(w, "deploying", one->is_deploying);
         json_flag(w, "refusing", one->is_refusing);
+        json_flag(w, "ownTls", one->has_own_tls);
         json_flag(w, "loopback", one->is_on_loopback);
         json_flag(w, "private", one->keeps_private);
         json_end(w);
@@ -279,6 +280,7 @@ void registry_decode_workload(const struct node *m, struct str host, struct aren
         .is_member = node_is_true(m, "member"),
         .is_deploying = node_is_true(m, "deploying"),
         .is_refusing = node_is_true(m, "refusing"),
+        .has_own_tls = node_is_true(m, "ownTls"),
         .is_on_loopback = node_is_true(m, "loopback"),
         .keeps_private = node_is_true(m, "private"),
     };

@@ -139,6 +139,7 @@ static void read_services(struct server_state *s, const struct registry_host *h,
         svc->fqdn = model_fqdn(a, svc->name, svc->ns, str_from(s->settings.domain));
         svc->key = model_service_key(a, svc->ns, svc->fqdn);
         workload_of(svc, a, workload_address(svc, a, h->address), &rows[o->service_count]);
+        rows[o->service_count].has_own_tls = node_is_true(one, "ownTls");
         if (role_is_exclusive(&svc->labels))
             rows[o->service_count].role_term = find_term(s, h->id, svc, one);
         o->service_count++;

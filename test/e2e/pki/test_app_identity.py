@@ -240,6 +240,15 @@ def test_an_issuer_with_a_final_slash_stops_the_server(m):
     assert done.returncode and re.search(r"server.ini:\d+.*must be an https URL", done.stderr)
 
 
+def test_a_revocation_fails_while_a_program_verifies_peers_itself(m):
+    m.host("thief").service("loot", 8080).join(services="loot")
+    wait_until("it has a certificate", lambda: list(m["thief"].state.rglob("svid-default.loot.crt")))
+    for words in ("revoke", "thief", "loot"), ("eject", "thief"):
+        done = m.control.weft("host", *words)
+        assert done.returncode == 5 and "default/orders" in done.stderr and "weft ca rotate --root" in done.stderr, done
+    assert m.api("GET", "/v1/hosts/thief")[1].get("state") != "active"
+
+
 def test_a_stream_follows_the_root_and_everything_ends_with_the_grant(m):
     shop = m["shop"]
     stream = shop.start("stream", *client(shop, USER, "FetchX509SVID"))

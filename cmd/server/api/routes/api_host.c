@@ -325,13 +325,30 @@ static struct str way_back(struct api_call *c, struct str host_id, struct str to
     return STR_NONE;
 }
 
+/* Fail if a program on another host still accepts the revoked certificates of this one. */
+static int check_own_tls(const struct api_call *c, struct str id, const char *done, struct err *err)
+{
+    const struct registry *registry = c->server->registry;
+    const struct registry_workload *w;
+
+    for (size_t i = 0; (w = registry_workload_each(registry, &i));) {
+        if (w->has_own_tls && !str_eq(w->host, id))
+            return err_set(err, ERR_CONFLICT,
+                           "%s, but programs with direct_grpc or workload_api, such as %.*s/%.*s, "
+                           "accept its certificates until these expire. To refuse them: weft ca "
+                           "rotate --root",
+                           done, STR_ARG(w->ns), STR_ARG(w->service));
+    }
+    return 0;
+}
+
 void api_eject_host(struct api_call *c)
 {
     const struct registry_host *h = lookup_host(c);
     const struct str token = h ? arena_str(&c->arena, h->token) : STR_NONE;
     const struct node *last = api_find_last_instances(c, h ? h->id : STR_NONE);
     struct ledger_audit audit;
-    struct str id = STR_NONE;
+    struct str id = STR_NONE, way;
     struct err err;
 
     role_audit(c->server, c->r, "host.eject", &c->arena, &audit);
@@ -339,10 +356,17 @@ void api_eject_host(struct api_call *c)
         reply_not_removed(c, &err);
         return;
     }
+    way = way_back(c, id, token);
+    if (check_own_tls(c, id, "the host is ejected", &err)) {
+        reply_problem(
+            c->r, 409, "Conflict",
+            arena_printf(&c->arena, "%s%s%.*s", err.text, way.n ? ". Also, " : "", STR_ARG(way)).p);
+        return;
+    }
     json_bool(api_begin(c), "ejected", true);
     json_uint(&c->writer, "away", count_away(c->server));
     api_write_unserved(c, STR_NONE, last);
-    json_str_if(&c->writer, "warning", way_back(c, id, token));
+    json_str_if(&c->writer, "warning", way);
     json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
     api_end(c, 200);
 }
@@ -587,6 +611,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     struct str id, list;
     struct err err;
     size_t count, revocations;
+    bool has_revoked;
     int rc;
 
     if (!api_begin_host_change(c, action, &id, &audit))
@@ -616,12 +641,13 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
         advise_on_missing(c, h, &err);
     else if (h && is_revocation)
         rc = check_revoked(c, h, grants, count, &err);
-    if (rc || !h) {
+    has_revoked = ledger_revocation_count(c->server->store, id) > revocations;
+    if (rc || !h || (has_revoked && check_own_tls(c, id, "the grant is revoked", &err))) {
         reply_err(c->r, &err);
         return;
     }
     api_write_host(c, api_begin(c), h);
-    if (ledger_revocation_count(c->server->store, id) > revocations) {
+    if (has_revoked) {
         api_write_unserved(c, id, last);
         json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
     }
