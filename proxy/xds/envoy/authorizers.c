@@ -1,15 +1,21 @@
 /* External authorization. Each provider has two filters: shadow rules leave the name of the rule
  * that matched in the metadata, and only then the second filter asks the provider.
  *
- * The two do not change at the same moment (filters.c). So a provider's place in the chains follows
- * from its place in the MeshConfig, and not from the policies that use it. */
+ * The two do not change at the same moment (filters.c). So a provider keeps its place in the chains
+ * whichever policies use it, and wherever it moves in the MeshConfig. The place of a removed one is
+ * given away only long after that. The record (drain.c) has the places:
+ *
+ *     {"http": [{"name": PROVIDER, "removed": TIME}...], "tcp": [...]} */
 #include "proxy/xds/envoy/parts.h"
 
+#include "mesh/base/bounded.h"
 #include "mesh/kinds/mesh_config.h"
 
 /* Every chain has places for so many providers. A further one changes the chains. */
 #define HTTP_PLACES 4u
 #define TCP_PLACES  1u
+#define KEPT_MS     300000 /* for which a removed provider keeps its place, */
+#define KEPT_PLACES 16u    /* unless there are so many more places than providers */
 
 bool envoy_can_ask(const struct authorizer *a, bool is_tcp)
 {
@@ -135,25 +141,70 @@ struct places {
     size_t count;
 };
 
-static struct places find_places(struct translator *t, const struct listener *l, bool is_tcp)
+/* Returns the first place from `n` on that may be given away, or NULL. */
+static struct node *find_free(const struct translator *t, struct node *n, bool is_crowded)
+{
+    while (n && !(node_path(n, "removed") &&
+                  (is_crowded || (int64_t)node_uint(n, "removed") + KEPT_MS < t->in->now_ms)))
+        n = n->next;
+    return n;
+}
+
+static void give_place(struct translator *t, struct node *place, struct str name)
+{
+    place->first = place->last = NULL;
+    place->count = 0;
+    msg_text((struct msg){&t->arena, place}, "name", name);
+}
+
+/* Bring the list of the record up to date with the MeshConfig, and return it; NULL: it is empty. */
+static const struct node *assign_places(struct translator *t, bool is_tcp)
 {
     const struct mesh_config *mesh = catalog_mesh_config(t->catalog);
-    const size_t defined = mesh ? mesh->providers_count : 0;
-    struct places p = {ARENA_ARRAY(&t->arena, defined + HTTP_PLACES, const struct authorizer *), 0};
+    const char *path = is_tcp ? "places.tcp" : "places.http";
+    const struct node *list = node_path(t->drains.record.node, path);
+    struct node *next = list ? list->first : NULL;
+    struct map unplaced = {0};
+    const struct map_entry *e;
+    bool is_crowded;
 
-    for (size_t i = 0; i < defined; i++) {
-        const struct extension_provider *provider = &mesh->providers[i];
-
-        for (size_t k = 0; k < l->authorizer_count; k++) {
-            const struct authorizer *a = &l->authorizers[k];
-
-            if (str_eq(a->name, provider->name) && envoy_can_ask(a, is_tcp) &&
-                (provider->authz_grpc || (provider->authz_http && !is_tcp)))
-                p.items[p.count] = a;
-        }
-        p.count += provider->authz_grpc || (provider->authz_http && !is_tcp);
+    for (size_t i = 0; mesh && i < mesh->providers_count; i++) {
+        if (mesh->providers[i].authz_grpc || (mesh->providers[i].authz_http && !is_tcp))
+            map_put(&unplaced, mesh->providers[i].name, t);
     }
-    p.count = MAX(p.count, is_tcp ? TCP_PLACES : HTTP_PLACES);
+    is_crowded = list && list->count > unplaced.count + KEPT_PLACES;
+    for (struct node *n = next; n; n = n->next) {
+        if (map_del(&unplaced, node_text(n, "name")))
+            give_place(t, n, node_text(n, "name"));
+        else if (!node_path(n, "removed"))
+            msg_uint((struct msg){&t->arena, n}, "removed", (uint64_t)t->in->now_ms);
+    }
+    for (size_t i = 0; (e = map_each(&unplaced, &i));) {
+        next = find_free(t, next, is_crowded);
+        give_place(t,
+                   next ? next
+                        : msg_at(t->drains.record, is_tcp ? "places.tcp[]" : "places.http[]").node,
+                   arena_str(&t->arena, e->key));
+    }
+    map_done(&unplaced);
+    return node_path(t->drains.record.node, path);
+}
+
+static struct places find_places(struct translator *t, const struct listener *l, bool is_tcp)
+{
+    const struct node *list = assign_places(t, is_tcp);
+    struct places p = {.count = MAX(list ? list->count : 0, is_tcp ? TCP_PLACES : HTTP_PLACES)};
+    struct map asked = {0};
+    size_t i = 0;
+
+    p.items = ARENA_ARRAY(&t->arena, p.count, const struct authorizer *);
+    for (size_t k = 0; k < l->authorizer_count; k++) {
+        if (envoy_can_ask(&l->authorizers[k], is_tcp))
+            map_put(&asked, l->authorizers[k].name, (void *)(uintptr_t)&l->authorizers[k]);
+    }
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next)
+        NEXT_SLOT(p.items, i, p.count) = map_get(&asked, node_text(n, "name"));
+    map_done(&asked);
     return p;
 }
 

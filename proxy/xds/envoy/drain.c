@@ -8,6 +8,7 @@
  *     {"chains": {NAME: {"mark": TIME, "due": true, "callers": DIGEST, "routes": DIGEST,
  *                        "calls": [DIGEST OF AN IDENTITY...]}},
  *      "revoked": [ID...],
+ *      "places": of authorizers.c,
  *      "grants": {DIGEST: TREE}}
  *
  * Policies and revocations reach Envoy apart from its listeners, and may do so later. A chain
@@ -33,6 +34,8 @@ void envoy_drains_begin(struct translator *t)
     if (t->in->record.n > 0 && json_read(t->in->record, &t->arena, &former, &ignored))
         former = NULL;
     *d = (struct drains){.record = msg_new(&t->arena)};
+    if (node_path(former, "places"))
+        msg_put(d->record, "places", node_copy(&t->arena, node_path(former, "places")));
     index_members(former, "chains", &d->former_chains);
     index_members(former, "grants", &d->former_grants);
     index_members(former, "revoked", &known);
