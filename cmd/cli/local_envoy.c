@@ -308,9 +308,15 @@ static void check_bootstrap(struct reading *r, const struct node *info)
     const struct node *file =
         parse(read_text(str_cstr(r->envoy.record.bootstrap), r->arena), r->arena);
     struct str written = node_text(file, "node.metadata.weft");
+    const struct str running = node_text(info, "node.metadata.weft");
 
-    if (!reads_files(&r->envoy) && written.n > 0 &&
-        !str_eq(written, node_text(info, "node.metadata.weft")))
+    if (running.n > 0 && !node_is_true(parse(running, r->arena), "privateAdmin"))
+        add_problem(r,
+                    STR("Envoy runs with a former bootstrap file, and shows the keys in its rules "
+                        "to every local account"),
+                    arena_printf(r->arena, "run %.*s, and restart Envoy",
+                                 STR_ARG(r->envoy.record.command)));
+    else if (!reads_files(&r->envoy) && written.n > 0 && !str_eq(written, running))
         add_problem(r, STR("services.d has changed since Envoy started"), STR("restart Envoy"));
 }
 

@@ -80,6 +80,7 @@ static int read_services(struct envoy_host *h, struct err *err)
                       &f))
         return command_findings(&f, err);
     node.has_ipv6 = local_address_exists(&(struct addr){.family = 6, .ip[15] = 1}); /* ::1 */
+    node.has_private_admin = true;
     node.services = local.services;
     node.service_count = local.service_count;
     node.listeners = local.listeners;
@@ -183,6 +184,26 @@ static bool is_renewal_due(const struct envoy_bootstrap *b)
     return is_due;
 }
 
+static const char *output_path(struct envoy_host *h, struct str name)
+{
+    return arena_printf(&h->arena, "%s/%.*s", str_cstr(h->bootstrap.source.directory),
+                        STR_ARG(name))
+        .p;
+}
+
+/* That of the last export, which tells a server that it has gone back. */
+static struct str exported_stamp(struct envoy_host *h)
+{
+    struct err absent;
+    struct node *root;
+    struct str text;
+
+    if (read_text(h, output_path(h, STR("stamp")), &text, &absent) ||
+        json_read(text, &h->arena, &root, &absent))
+        return STR_NONE;
+    return node_text(root, "version_info");
+}
+
 /* With `can_renew`, the answer may have the member "renew". */
 static int fetch_resources(struct envoy_host *h, bool can_renew, struct node **files,
                            struct err *err)
@@ -197,6 +218,7 @@ static int fetch_resources(struct envoy_host *h, bool can_renew, struct node **f
     json_str(&w, "directory", h->bootstrap.source.directory);
     json_str(&w, "metadata", envoy_node_write(&h->node, &h->arena));
     json_flag(&w, "canRenew", can_renew);
+    json_str_if(&w, "stamp", exported_stamp(h));
     json_end(&w);
     rc = call(h, true, "/v1/agent/xds", buf_str(&body), files, err);
     buf_done(&body);
@@ -204,13 +226,6 @@ static int fetch_resources(struct envoy_host *h, bool can_renew, struct node **f
 }
 
 /* ---- files ---- */
-
-static const char *output_path(struct envoy_host *h, struct str name)
-{
-    return arena_printf(&h->arena, "%s/%.*s", str_cstr(h->bootstrap.source.directory),
-                        STR_ARG(name))
-        .p;
-}
 
 /* Write only the files that have changed, because Envoy reloads each one that is replaced. */
 static int write_files(struct envoy_host *h, const struct node *files, struct err *err)

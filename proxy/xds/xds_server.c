@@ -35,6 +35,7 @@ struct xds_server {
     size_t scale;      /* of the limits */
     int64_t warned_ms;
     unsigned held; /* bits by type */
+    struct str stamp;
 };
 
 /* ---- calls ---- */
@@ -63,6 +64,13 @@ static struct str each(void *arg, enum xds_type type, size_t *i)
     return o->each(o->arg, type, i);
 }
 
+static bool on_stamp(void *arg, enum xds_type type, struct str stamp)
+{
+    const struct xds_server_options *o = &((struct call *)arg)->server->o;
+
+    return o->on_stamp(o->arg, type, stamp);
+}
+
 static int on_open(struct grpc_call *grpc, struct err *err)
 {
     struct xds_server *s = grpc->owner;
@@ -77,6 +85,7 @@ static int on_open(struct grpc_call *grpc, struct err *err)
     c->server = s;
     c->grpc = grpc;
     c->xds = xds_stream_new(is_delta, find, s->o.each ? each : NULL, c);
+    xds_stream_take_stamps(c->xds, s->o.on_stamp ? on_stamp : NULL);
     list_push(&s->calls, &c->link);
     s->call_count++;
     grpc->user = c;
@@ -147,6 +156,7 @@ static enum grpc_step on_writable(struct grpc_call *grpc, struct err *err)
     (void)err; /* nothing fails here */
     buf_init(&message, XDS_MESSAGE_MAX * s->scale + XDS_NAME_MAX);
     xds_stream_hold(c->xds, s->held);
+    xds_stream_set_stamp(c->xds, s->stamp);
     while (grpc_call_has_room(grpc) && xds_stream_next(c->xds, &message)) {
         if (message.failed)
             log_error("what %s asks for does not fit into a message of %zu bytes", s->o.clients,
@@ -218,6 +228,16 @@ void xds_server_hold(struct xds_server *s, unsigned held)
         xds_server_invalidate(s);
 }
 
+void xds_server_set_stamp(struct xds_server *s, struct str stamp)
+{
+    if (str_eq(s->stamp, stamp))
+        return;
+    str_free(s->stamp);
+    s->stamp = stamp.n ? str_copy(stamp) : STR_NONE;
+    for (struct list_node *l = s->calls.next; l != &s->calls; l = l->next)
+        grpc_call_wake(CONTAINER(l, struct call, link)->grpc);
+}
+
 struct str xds_server_rejection(const struct xds_server *s, enum xds_type type, struct str name)
 {
     struct str why = STR_NONE;
@@ -262,5 +282,6 @@ void xds_server_free(struct xds_server *s)
     if (!s)
         return;
     grpc_server_free(s->grpc);
+    str_free(s->stamp);
     mem_free(s);
 }

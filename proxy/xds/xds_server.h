@@ -31,8 +31,9 @@ struct xds_server_options {
     const char *clients; /* for the log; borrowed */
     enum xds_found (*find)(void *arg, const struct xds_peer *who, enum xds_type type,
                            struct str name, struct buf *out);
-    /* The next four are set only for an Envoy. No callback may free the server. */
+    /* The next five are set only for an Envoy. No callback may free the server. */
     xds_each_fn *each;
+    xds_stamp_fn *on_stamp; /* it may come before on_call */
     /* Called before the first `find` of a call. Returning -1 ends the call. */
     int (*on_call)(void *arg, const struct xds_stream *call, struct err *err);
     void (*on_call_end)(void *arg); /* only after on_call has succeeded */
@@ -58,6 +59,7 @@ struct xds_state xds_server_state(const struct xds_server *s);
 struct str xds_server_rejection(const struct xds_server *s, enum xds_type type, struct str name);
 /* The server takes requests of these types, as bits, but sends no responses. */
 void xds_server_hold(struct xds_server *s, unsigned held);
+void xds_server_set_stamp(struct xds_server *s, struct str stamp); /* see xds_stream.h */
 /* Look up all subscribed resources again and send those that have changed. */
 void xds_server_invalidate(struct xds_server *s);
 void xds_server_repeat(struct xds_server *s, enum xds_type type); /* see xds_stream_repeat */

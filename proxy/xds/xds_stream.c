@@ -33,7 +33,7 @@ static const struct {
 static const struct fields {
     uint32_t node, type, names, unsubscribed, versions, nonce, error;
 } fields[] = {
-    {.node = 2, .names = 3, .type = 4, .nonce = 5, .error = 6},
+    {.versions = 1, .node = 2, .names = 3, .type = 4, .nonce = 5, .error = 6},
     {.node = 1, .type = 2, .names = 3, .unsubscribed = 4, .versions = 5, .nonce = 6, .error = 7},
 };
 
@@ -68,6 +68,9 @@ struct xds_stream {
     size_t scale;  /* of the limits */
     unsigned held; /* bits by type */
     struct str node, metadata, zone;
+    xds_stamp_fn *on_stamp;
+    struct str stamp;
+    bool is_stamp_due; /* no cluster was sent with it */
     struct subscription of[XDS_TYPES];
 };
 
@@ -133,6 +136,7 @@ void xds_stream_free(struct xds_stream *s)
     str_free(s->node);
     str_free(s->metadata);
     str_free(s->zone);
+    str_free(s->stamp);
     mem_free(s);
 }
 
@@ -201,6 +205,27 @@ void xds_stream_invalidate(struct xds_stream *s)
         for (size_t i = 0; goes_alone(s, type) && (e = map_each(&u->names, &i));)
             ((struct resource *)e->value)->is_looked_up = false;
     }
+}
+
+void xds_stream_take_stamps(struct xds_stream *s, xds_stamp_fn *on_stamp)
+{
+    s->on_stamp = on_stamp;
+}
+
+void xds_stream_set_stamp(struct xds_stream *s, struct str stamp)
+{
+    if (str_eq(s->stamp, stamp))
+        return;
+    str_free(s->stamp);
+    s->stamp = stamp.n ? str_copy(stamp) : STR_NONE;
+    s->is_stamp_due = stamp.n > 0;
+}
+
+struct str xds_cut_stamp(struct str *version)
+{
+    struct str stamp = *version;
+
+    return str_cut(&stamp, '/', version) ? stamp : STR_NONE;
 }
 
 /* ---- requests ---- */
@@ -301,18 +326,28 @@ static void drop_unsubscribed(struct subscription *u)
     }
 }
 
-/* Record a version that the client has from an earlier stream. */
-static int record_initial_version(const struct xds_stream *s, struct subscription *u,
-                                  struct str entry, struct err *err)
+/* Cut the stamp off a version, and pass it on. Returns false if the version must be replaced. */
+static bool take_stamp(const struct xds_stream *s, enum xds_type type, struct str *version)
 {
-    struct str name = member(entry, 1);
+    const struct str stamp = xds_cut_stamp(version);
+
+    return !s->on_stamp || stamp.n == 0 || s->on_stamp(s->arg, type, stamp);
+}
+
+/* Record a version that the client has from an earlier stream. */
+static int record_initial_version(struct xds_stream *s, enum xds_type type, struct str entry,
+                                  struct err *err)
+{
+    struct str name = member(entry, 1), version = member(entry, 2);
+    struct subscription *u = &s->of[type];
+    const bool is_kept = take_stamp(s, type, &version);
     struct resource *w;
 
     if (u->is_wildcard && check_name(s, u, name, err))
         return -1;
     w = u->is_wildcard ? add_name(u, name) : map_get(&u->names, name);
-    if (w && w->sent == SENT_NOTHING &&
-        hex_decode(member(entry, 2), w->version, sizeof(w->version)))
+    if (w && is_kept && w->sent == SENT_NOTHING &&
+        hex_decode(version, w->version, sizeof(w->version)))
         w->sent = SENT_RESOURCE;
     return 0;
 }
@@ -341,8 +376,10 @@ static int update_subscription(struct xds_stream *s, enum xds_type type, struct 
     u->is_due |= u->is_wildcard && !was_wildcard;
     drop_unsubscribed(u);
     for (p = protobuf_read(message); rc == 0 && protobuf_next(&p);) {
-        if (p.field == s->fields->versions)
-            rc = record_initial_version(s, u, p.text, err);
+        if (p.field == s->fields->versions && s->is_delta)
+            rc = record_initial_version(s, type, p.text, err);
+        else if (p.field == s->fields->versions && u->nonce == 0)
+            (void)take_stamp(s, type, &p.text); /* all resources are sent anyway */
     }
     return rc;
 }
@@ -511,15 +548,25 @@ static void write_any(struct buf *out, uint32_t field, struct str url, struct st
     protobuf_end(out, at);
 }
 
-static void write_versioned(struct buf *out, const struct lookup *l, const struct result *x,
-                            struct str url)
+static void write_version(const struct xds_stream *s, struct buf *out, struct str version)
+{
+    const size_t at = protobuf_begin(out, 1);
+
+    buf_add(out, version);
+    if (s->stamp.n)
+        buf_printf(out, "/%.*s", STR_ARG(s->stamp));
+    protobuf_end(out, at);
+}
+
+static void write_versioned(const struct xds_stream *s, struct buf *out, const struct lookup *l,
+                            const struct result *x, struct str url)
 {
     size_t at = protobuf_begin(out, 2);
     struct buf version;
 
     buf_init(&version, 2 * VERSION_BYTES + 1);
     hex_encode(&version, x->version, sizeof(x->version));
-    protobuf_text(out, 1, buf_str(&version));
+    write_version(s, out, buf_str(&version));
     buf_done(&version);
     write_any(out, 2, url, text_of(l, x));
     protobuf_text(out, 3, x->name);
@@ -534,14 +581,14 @@ static void write_response(struct xds_stream *s, enum xds_type type, const struc
     char number[STR_UINT_MAX];
 
     nonce = str_of_uint(++u->nonce, number);
-    protobuf_text(out, 1, nonce);
+    write_version(s, out, nonce);
     for (size_t i = 0; i < l->count; i++) {
         const struct result *x = &l->items[i];
         /* it may have been rejected because of another one */
         const bool is_sent = x->is_changed || x->resource->rejection.n;
 
         if (x->found == XDS_FOUND && s->is_delta && is_sent)
-            write_versioned(out, l, x, url);
+            write_versioned(s, out, l, x, url);
         else if (x->found == XDS_FOUND && !s->is_delta)
             write_any(out, 2, url, text_of(l, x));
         else if (x->found == XDS_MISSING && s->is_delta && x->is_changed)
@@ -551,6 +598,8 @@ static void write_response(struct xds_stream *s, enum xds_type type, const struc
         x->resource->sent = x->found == XDS_FOUND ? SENT_RESOURCE : SENT_REMOVAL;
         if (is_sent)
             x->resource->nonce = u->nonce;
+        if (type == XDS_STAMPED && x->found == XDS_FOUND && (is_sent || !s->is_delta))
+            s->is_stamp_due = false;
         memcpy(x->resource->version, x->version, sizeof(x->version));
     }
     protobuf_text(out, 4, url);
@@ -573,6 +622,31 @@ void xds_stream_repeat(struct xds_stream *s, enum xds_type type)
 void xds_stream_hold(struct xds_stream *s, unsigned held)
 {
     s->held = held;
+}
+
+/* Repeat a cluster for the sake of a new stamp. Nothing changes, so nobody waits for the ACK. */
+static bool repeat_for_stamp(struct xds_stream *s, struct buf *out)
+{
+    struct subscription *u = &s->of[XDS_STAMPED];
+    struct lookup l = {0};
+    bool has = false;
+
+    if (!s->is_stamp_due || u->nonce == 0 || u->awaits_ack || (s->held & BIT(XDS_STAMPED)) ||
+        xds_stream_rejection(s, XDS_STAMPED, STR_NONE).n)
+        return false;
+    s->is_stamp_due = false;
+    arena_init(&l.arena);
+    buf_init(&l.text, XDS_MESSAGE_MAX * s->scale);
+    lookup_all(s, XDS_STAMPED, &l);
+    for (size_t i = 0; i < l.count && !has && !l.text.failed && !l.has_pending; i++) {
+        has = l.items[i].found == XDS_FOUND;
+        l.items[i].is_changed |= has;
+    }
+    if (has)
+        write_response(s, XDS_STAMPED, &l, out);
+    u->awaits_ack = has && l.has_changes;
+    lookup_done(&l);
+    return has;
 }
 
 bool xds_stream_next(struct xds_stream *s, struct buf *out)
@@ -608,5 +682,5 @@ bool xds_stream_next(struct xds_stream *s, struct buf *out)
         if (has)
             return true;
     }
-    return false;
+    return repeat_for_stamp(s, out);
 }

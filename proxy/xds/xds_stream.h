@@ -5,6 +5,8 @@
  * Flow:      xds_server.c passes in each request, and sends what xds_stream_next writes.
  * Wildcards: a client that names no listeners or clusters, or "*", subscribes to all of them. Envoy
  *            does this; gRPC does not.
+ * Stamps:    a version can end in "/STAMP". The client names it again on its next stream, and so
+ *            shows what an earlier server knew. A new stamp is sent with a cluster.
  * Ownership: the caller's. `find` is called only from xds_stream_next.
  * Limits:    a request beyond those below ends the stream.
  * Source:    envoy/service/discovery/v3/discovery.proto; Envoy, "xDS REST and gRPC protocol".
@@ -37,6 +39,8 @@ enum xds_type {
     XDS_TYPES
 };
 
+#define XDS_STAMPED XDS_CLUSTER /* the type that always gets the newest stamp */
+
 enum xds_found {
     XDS_FOUND,
     XDS_MISSING,
@@ -47,6 +51,9 @@ enum xds_found {
 typedef enum xds_found xds_find_fn(void *arg, enum xds_type type, struct str name, struct buf *out);
 /* Return the next existing name of the type, or an empty one at the end. `*i` starts at 0. */
 typedef struct str xds_each_fn(void *arg, enum xds_type type, size_t *i);
+
+/* Gets a stamp of an earlier stream. Returning false has its resource sent again. */
+typedef bool xds_stamp_fn(void *arg, enum xds_type type, struct str stamp);
 
 struct xds_stream;
 
@@ -61,6 +68,9 @@ int xds_stream_on_request(struct xds_stream *s, struct str message, struct str *
 void xds_stream_invalidate(struct xds_stream *s); /* resources may have changed */
 /* Send the resources of a type again, although they have not changed. */
 void xds_stream_repeat(struct xds_stream *s, enum xds_type type);
+void xds_stream_take_stamps(struct xds_stream *s, xds_stamp_fn *on_stamp);
+void xds_stream_set_stamp(struct xds_stream *s, struct str stamp); /* for later responses */
+struct str xds_cut_stamp(struct str *version);                     /* returns the stamp */
 /* Responses of these types, as bits, stay due. */
 void xds_stream_hold(struct xds_stream *s, unsigned held);
 /* Write the next response that is due. Returns false if there is none. */

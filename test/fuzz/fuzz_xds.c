@@ -29,6 +29,12 @@ static struct str each(void *arg, enum xds_type type, size_t *i)
     return str_sub(STR("cd"), (*i)++, 1);
 }
 
+static bool on_stamp(void *arg, enum xds_type type, struct str stamp)
+{
+    (void)arg;
+    return (stamp.n + type) % 2;
+}
+
 static void answer(struct xds_stream *s, struct buf *out)
 {
     while (xds_stream_next(s, out)) {
@@ -53,11 +59,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     int rc = 0;
 
     buf_init(&out, 2 * XDS_MESSAGE_MAX);
+    xds_stream_take_stamps(s, on_stamp);
     for (rest = str_sub(rest, 1, rest.n); rc == 0 && rest.n >= 2; turn++) {
         size_t n = (size_t)(uint8_t)rest.p[0] << 8 | (uint8_t)rest.p[1];
 
         rc = xds_stream_on_request(s, str_sub(rest, 2, n), &why, &err);
         rest = str_sub(rest, 2 + n, rest.n);
+        xds_stream_set_stamp(s, str_sub(STR("stamp"), 0, turn % 3));
         xds_stream_invalidate(s);
         answer(s, &out);
         xds_stream_invalidate(s);

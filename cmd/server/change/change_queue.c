@@ -127,7 +127,7 @@ static void step(struct change_queue *q)
     if (job ? change_is_waiting(&job->change) : list_is_empty(&q->waiting))
         return;
     /* The reports that decide whether hosts get the change are about to come. */
-    if (!job && hold_is_on(q->to.server) && hold_is_starting(q->to.server)) {
+    if (!job && hold_is_deciding(q->to.server)) {
         timer_in(&q->step_timer, HOLD_POLL_MS);
         return;
     }

@@ -29,6 +29,15 @@ struct envoy_revocations {
     size_t holder_count;
 };
 
+/* Of envoy_hold.c: the newest stamp that the writer must know. */
+struct envoy_report {
+    struct str stamp; /* on the heap */
+    int64_t order;
+    bool is_open; /* the Envoy may have newer rules, and the writer has not judged that yet */
+    struct peer_call *call;
+    struct timer timer; /* for envoy_report_send */
+};
+
 struct envoy {
     struct server_state *server;
     struct envoys *all;
@@ -62,6 +71,7 @@ struct envoy {
     int64_t behind_ms; /* of the loop: when the first configuration after that one was made */
     struct envoy_rollout rollout;
     struct envoy_record record;
+    struct envoy_report report;
     /* of the loop: the earliest and the latest time for the drains that are due */
     int64_t drain_from_ms, drain_by_ms;
     bool lacks_revocations; /* its list is cut */
@@ -93,6 +103,7 @@ bool envoy_defer_poll(struct envoy *e, struct serve_request *r,
                       void (*again)(struct serve_request *r));
 void envoy_reconfigure_soon(struct envoy *e);
 void envoy_update_soon(struct envoy *e);
+void envoy_follow_hold(struct envoy *e); /* after what it may get has changed */
 /* With `taken`, the services that it refuses are left out: they would get certificates. */
 void envoy_fill_self(const struct server_state *s, const struct registry_host *h,
                      const struct envoy_node *node, const struct registration *taken,
@@ -122,6 +133,9 @@ void envoy_note_poll(struct envoy *e, enum xds_type type, struct str name,
 unsigned envoy_held_types(const struct envoy *e); /* of which it gets nothing now, as bits */
 /* Must Envoy keep what it has under this name? */
 bool envoy_is_held(const struct envoy *e, enum xds_type type, struct str name);
+bool envoy_take_stamp(void *envoy, enum xds_type type, struct str stamp); /* as xds_stamp_fn */
+void envoy_report_send(struct envoy *e);
+void envoy_report_done(struct envoy_report *r);
 
 /* ---- envoy_status.c ---- */
 

@@ -25,11 +25,22 @@
 #define RETRY_WRITER_MS 1000
 #define SUBSCRIBE_MS    1000 /* for an Envoy that has connected to ask for all its resources */
 #define TICKET_KEY_MS   86400000
+#define STAMP_MS        1000 /* between new stamps for Envoys that a revision does not affect */
+#define REPORT_MS       100  /* for an Envoy that has connected to show its stamps, */
+#define POLLS_REPORT_MS 2000 /* and for one that polls */
 /* Limit (Servers): Registrations of one Envoy in a minute, each of which costs a compilation.
  * If exceeded: The stream is refused. */
 #define STARTS_MINUTE 60
 
-enum { NOTE_CHECK = 1, NOTE_RENEW = 2, NOTE_POLLS = 4, NOTE_UPDATE = 8, NOTE_SAVE = 16 };
+enum {
+    NOTE_CHECK = 1,
+    NOTE_RENEW = 2,
+    NOTE_POLLS = 4,
+    NOTE_UPDATE = 8,
+    NOTE_SAVE = 16,
+    NOTE_REPORT = 32
+};
+enum { NOTE_NEXT = 1, NOTE_STAMP = 2 }; /* of struct envoys */
 
 struct deferred_poll {
     struct list_node link;
@@ -47,7 +58,8 @@ struct envoys {
     struct list_node waiting;
     size_t connected;
     struct task task;
-    struct timer timer;
+    struct timer timer, stamp_timer;
+    int64_t stamped_ms;
 };
 
 /* ---- its configuration ---- */
@@ -64,6 +76,13 @@ static void drop_config(struct envoy *e)
 void envoy_update_soon(struct envoy *e)
 {
     task_wake(&e->task, NOTE_UPDATE);
+}
+
+void envoy_follow_hold(struct envoy *e)
+{
+    xds_server_set_stamp(e->streams, hold_stamp(e->server));
+    xds_server_hold(e->streams, envoy_held_types(e));
+    task_wake(&e->task, NOTE_POLLS);
 }
 
 static void fail(struct envoy *e, int64_t retry_ms)
@@ -260,8 +279,12 @@ static void reconfigure(struct envoy *e)
     schedule_drains(e, &config);
     e->is_changed |= !e->has_config || !envoy_config_same(&e->config, &config);
     e->has_config = true;
-    xds_server_hold(e->streams, envoy_held_types(e));
-    task_wake(&e->task, NOTE_POLLS);
+    envoy_follow_hold(e);
+    if (!e->node.has_private_admin)
+        map_put(&config.problems,
+                STR("Envoy runs with a former bootstrap file, and shows the keys in its rules to "
+                    "every local account: run weft envoy-bootstrap there, and restart Envoy"),
+                e);
     envoy_config_done(&e->config);
     e->config = config;
     e->revision = publish_catalog(e->server->publish)->revision;
@@ -282,11 +305,17 @@ void envoy_reconfigure_soon(struct envoy *e)
     timer_in(&all->timer, 0);
 }
 
-static void reconfigure_next(struct task *t, unsigned notes)
+static void run_all(struct task *t, unsigned notes)
 {
     struct envoys *all = CONTAINER(t, struct envoys, task);
 
-    (void)notes;
+    if (notes & NOTE_STAMP) {
+        const struct map_entry *one;
+
+        all->stamped_ms = loop_now_ms(all->server->loop);
+        for (size_t i = 0; (one = map_each(&all->by_host, &i));)
+            envoy_follow_hold(one->value);
+    }
     if (list_is_empty(&all->waiting))
         return;
     reconfigure(CONTAINER(all->waiting.next, struct envoy, waiting));
@@ -306,7 +335,7 @@ static void on_poll_gone(struct serve_request *r)
 /* A server that has just started learns within seconds whether it is behind. */
 static bool delays_polls(const struct envoy *e)
 {
-    return e->is_preparing || hold_is_starting(e->server);
+    return e->is_preparing || e->report.is_open || hold_is_starting(e->server);
 }
 
 bool envoy_defer_poll(struct envoy *e, struct serve_request *r,
@@ -418,6 +447,7 @@ static int handle_request(struct envoy *e, struct str metadata, struct envoy_sou
         e->all->connected++;
         presence_gained(s->presences, e->host_id);
         hold_note_envoy(s);
+        hold_expect_report(s, source.api == ENVOY_REST ? POLLS_REPORT_MS : REPORT_MS);
         log_info("%s is connected services=%zu", e->label, e->registration.service_count);
     }
     return 0;
@@ -447,6 +477,7 @@ static void forget(struct envoy *e, const char *why)
     timer_stop(&e->update_timer);
     timer_stop(&e->drain_timer);
     envoy_record_done(&e->record);
+    envoy_report_done(&e->report);
     task_forget(&e->task);
     map_del(&e->all->by_host, e->host_id);
     loop_reap(e->server->loop, &e->reap, reaped);
@@ -462,6 +493,8 @@ static void run(struct task *t, unsigned notes)
         envoy_update(e);
     if (notes & NOTE_SAVE)
         envoy_record_save(e);
+    if (notes & NOTE_REPORT)
+        envoy_report_send(e);
     if (notes & NOTE_RENEW)
         envoy_reconfigure_soon(e);
     if (!(notes & NOTE_CHECK) || xds_server_state(e->streams).calls > 0)
@@ -527,6 +560,7 @@ static struct envoy *envoy_new(struct envoys *all, const struct registry_host *h
     struct envoy *e = MEM_NEW(struct envoy);
     struct xds_server_options o = {.find = find_resource,
                                    .each = each_resource,
+                                   .on_stamp = envoy_take_stamp,
                                    .on_call = on_call,
                                    .on_call_end = on_call_end,
                                    .on_progress = on_progress,
@@ -549,6 +583,7 @@ static struct envoy *envoy_new(struct envoys *all, const struct registry_host *h
     timer_init(&e->update_timer, &e->task, NOTE_UPDATE);
     timer_init(&e->drain_timer, &e->task, NOTE_UPDATE);
     timer_init(&e->record.timer, &e->task, NOTE_SAVE);
+    timer_init(&e->report.timer, &e->task, NOTE_REPORT);
     timer_in(&e->check_timer, FORGET_MS);
     map_put(&all->by_host, h->id, e);
     return e;
@@ -694,10 +729,18 @@ static void on_hold(void *arg)
     for (size_t i = 0; (one = map_each(&all->by_host, &i));) {
         struct envoy *e = one->value;
 
-        xds_server_hold(e->streams, envoy_held_types(e));
+        envoy_follow_hold(e);
         xds_server_invalidate(e->streams);
-        task_wake(&e->task, NOTE_POLLS);
     }
+}
+
+static void on_stamp(void *arg)
+{
+    struct envoys *all = arg;
+
+    if (all->connected > 0)
+        timer_set(&all->stamp_timer,
+                  MAX(all->stamped_ms + STAMP_MS, loop_now_ms(all->server->loop)));
 }
 
 static void on_regranted(void *arg, struct str host_id)
@@ -772,6 +815,7 @@ static bool awaits_envoy(void *arg, uint64_t publication, struct str *late)
 static void on_published(void *arg, const struct change_set *touched, bool is_check)
 {
     follow(arg, is_check ? NULL : touched);
+    on_stamp(arg);
 }
 
 static bool has_readers(void *arg)
@@ -802,11 +846,13 @@ struct envoys *envoys_new(struct server_state *s, struct err *err)
                                         .on_regranted = on_regranted,
                                         .on_certified = on_certified,
                                         .on_hold = on_hold,
+                                        .on_stamp = on_stamp,
                                         .has_envoy = has_envoy,
                                         .awaits_envoy = awaits_envoy,
                                         .arg = all};
-    task_init(&all->task, s->loop, reconfigure_next);
-    timer_init(&all->timer, &all->task, 1);
+    task_init(&all->task, s->loop, run_all);
+    timer_init(&all->timer, &all->task, NOTE_NEXT);
+    timer_init(&all->stamp_timer, &all->task, NOTE_STAMP);
     return all;
 }
 
@@ -825,6 +871,7 @@ void envoys_free(struct envoys *all)
     envoy_revocations_forget(&all->revocations);
     all->server->host_hooks = (struct host_hooks){0};
     timer_stop(&all->timer);
+    timer_stop(&all->stamp_timer);
     task_forget(&all->task);
     map_done(&all->by_host);
     mem_free(all);

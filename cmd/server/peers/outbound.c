@@ -55,6 +55,7 @@ static void take_beat(struct peer *x, const struct envelope *e)
                               .seq = envelope_number(e, "seq", 0),
                               .is_stale = node_is_true(e->head, "stale"),
                               .is_cut_off = node_is_true(e->head, "cutOff"),
+                              .is_starting = node_is_true(e->head, "starting"),
                               .is_well = node_is_true(e->head, "well")};
     str_fit(s->oldest_agent, sizeof(s->oldest_agent), node_text(e->head, "oldestAgent"));
     str_fit(s->oldest_agent_host, sizeof(s->oldest_agent_host),

@@ -345,6 +345,7 @@ void peers_send_beat(struct peers *p, struct channel *c)
     json_flag(&w, "stale", own->is_stale);
     json_flag(&w, "cutOff", own->is_cut_off);
     json_flag(&w, "well", own->is_well);
+    json_flag(&w, "starting", own->is_starting);
     json_bool(&w, "gatewayApi", true); /* for servers of release 0.8.0 */
     channel_send(c, &w, channel_padding(c));
 }

@@ -54,7 +54,8 @@ struct peer_status {
     int64_t seq;                                  /* of its copy; not set for this server */
     bool is_stale;                                /* its copy of the store is */
     bool is_cut_off;                              /* from etcd, or for long from the writer */
-    bool is_well; /* it is current, reaches the writer, and accepts agents */
+    bool is_well;     /* it is current, reaches the writer, and accepts agents */
+    bool is_starting; /* it does not know yet whether it is behind its hosts */
 };
 
 struct peer_server {

@@ -546,6 +546,11 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
         return providers_refuse(
             refusal, 401, false,
             "this is not a JSON Web Token, which has three parts joined by dots");
+    if (s->holds_rules) /* a later version of the document may have refused the token */
+        return providers_refuse(
+            refusal, 503, false,
+            "the server may be behind its hosts, so its IdentityProviders admit "
+            "nobody; see weft status");
     follow(s->providers);
     p = map_get(&s->providers->items, name);
     if (!p || (!p->keys && p->fetch.uri.n == 0))

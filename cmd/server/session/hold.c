@@ -3,18 +3,13 @@
 
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/session_parts.h"
-#include "mesh/base/backoff.h"
 #include "mesh/base/bounded.h"
 #include "mesh/os/log.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
 
-#define START_MS      (BACKOFF_OUTAGE_MS + 3000) /* in which a running agent connects */
-#define START_POLL_MS 50
-#define REFRESH_MS    20 /* between two readings of the rows, and a millisecond for ten of them */
-#define RETRY_MS      1000
-
-enum { NOTE_REFRESH = 1, NOTE_START = 2 };
+#define REFRESH_MS 20 /* between two readings of the rows, and a millisecond for ten of them */
+#define RETRY_MS   1000
 
 static struct hold *hold_of(const struct server_state *s)
 {
@@ -26,9 +21,11 @@ bool hold_is_on(const struct server_state *s)
     return hold_of(s)->is_on;
 }
 
-bool hold_is_starting(const struct server_state *s)
+bool hold_is_deciding(const struct server_state *s)
 {
-    return hold_of(s)->start_end_ms != 0;
+    const struct hold *h = hold_of(s);
+
+    return h->is_on && (hold_is_starting(s) || (!h->is_behind && h->await_end_ms));
 }
 
 const char *hold_refusal(const struct server_state *s)
@@ -37,7 +34,7 @@ const char *hold_refusal(const struct server_state *s)
                                  : NULL;
 }
 
-static bool has_unread_report(const struct hold *h)
+bool hold_has_unread_report(const struct hold *h)
 {
     const struct session *x = h->server->sessions->first;
 
@@ -48,7 +45,7 @@ static bool has_unread_report(const struct hold *h)
 
 bool hold_is_possible(const struct server_state *s)
 {
-    return hold_is_on(s) || hold_is_starting(s) || has_unread_report(hold_of(s));
+    return hold_is_on(s) || hold_is_starting(s) || hold_has_unread_report(hold_of(s));
 }
 
 static bool has_same_documents(const struct hold *h, const struct hold_row *row)
@@ -83,7 +80,7 @@ bool hold_counts(const struct hold *h, const struct hold_row *row)
 
 /* ---- following the rows ---- */
 
-static void tell_hosts(struct hold *h)
+void hold_tell_hosts(struct hold *h)
 {
     struct server_state *s = h->server;
 
@@ -107,10 +104,10 @@ static void set_state(struct hold *h, bool is_on, bool is_behind)
         log_error("the server is behind its hosts, and gives its rules to none: see weft status");
     else if (was_on && !is_on)
         log_info("the server gives out its rules again");
-    h->is_on = is_on;
+    h->is_on = h->server->holds_rules = is_on;
     h->is_behind = is_behind;
     if (was_on != is_on)
-        tell_hosts(h);
+        hold_tell_hosts(h);
 }
 
 static int read_rows(struct hold *h, struct err *err)
@@ -129,8 +126,11 @@ static int read_rows(struct hold *h, struct err *err)
         return -1;
     }
     revoked_ms = hold_revocations_last(&h->revocations, INT64_MAX);
-    if (agreement.at_ms != h->agreement.at_ms || revoked_ms != h->revoked_ms)
+    if (agreement.at_ms != h->agreement.at_ms || revoked_ms != h->revoked_ms) {
         sessions_renew_stamps(CONTAINER(h, struct sessions, hold));
+        if (h->server->host_hooks.on_stamp)
+            h->server->host_hooks.on_stamp(h->server->host_hooks.arg);
+    }
     arena_done(&h->arena);
     h->arena = a;
     h->agreement = agreement;
@@ -176,6 +176,7 @@ static int keep_unconfirmed(const struct server_state *s, const char *why, struc
 static int settle_rows(struct hold *h, struct err *err)
 {
     struct hold_row *over = ARENA_ARRAY(&h->arena, h->row_count + 1, struct hold_row);
+    const bool has_waited = h->await_end_ms && h->await_end_ms <= loop_now_ms(h->server->loop);
     struct hold_agreement next = h->agreement;
     size_t count = 0;
 
@@ -191,7 +192,7 @@ static int settle_rows(struct hold *h, struct err *err)
         h->agreement = next;
     }
     for (size_t i = 0; i < h->row_count; i++) {
-        if (!hold_counts(h, &h->rows[i]))
+        if (!hold_counts(h, &h->rows[i]) || (has_waited && h->rows[i].reason == HOLD_AWAITED))
             NEXT_SLOT(over, count, h->row_count) = (struct hold_row){.host = h->rows[i].host};
     }
     return hold_rows_write(h->server->store, over, count, err);
@@ -238,6 +239,21 @@ void hold_note_claim(struct hold *h, const struct hold_row *row)
         set_state(h, true, true);
 }
 
+/* Every connected host gets the stamp of every revision, so one speaks for the mesh. The others get
+ * the time to show that it had been cut off. */
+void hold_note_report(struct hold *h, const struct hold_row *row)
+{
+    if (h->await_end_ms || row->revision < (int64_t)h->start.revision)
+        return;
+    h->await_end_ms = loop_now_ms(h->server->loop) + HOLD_RETURN_MS;
+    timer_set(&h->await_timer, h->await_end_ms);
+}
+
+int hold_follow_report(struct server_state *s, struct err *err)
+{
+    return hold_of(s)->is_behind ? 0 : refresh(hold_of(s), err);
+}
+
 void hold_note_envoy(struct server_state *s)
 {
     if (hold_is_on(s))
@@ -268,45 +284,16 @@ static void on_role(void *arg)
     hold_refresh_soon(arg);
 }
 
-/* ---- the start ---- */
-
-static void check_start(struct hold *h)
-{
-    const struct server_state *s = h->server;
-
-    if (loop_now_ms(s->loop) < h->start_end_ms && sessions_await_host(s)) {
-        timer_in(&h->start_timer, START_POLL_MS);
-        return;
-    }
-    if (loop_now_ms(s->loop) < h->start_end_ms && has_unread_report(h)) { /* it may end the hold */
-        timer_set(&h->start_timer, MAX(h->timer.at_ms, loop_now_ms(s->loop)) + 1);
-        return;
-    }
-    h->start_end_ms = 0;
-    tell_hosts(h);
-}
-
-/* During a hold, the registrations of the hosts that are still missing may be outdated. */
-bool hold_delays_welcome(const struct session *x)
-{
-    const struct hold *h = hold_of(x->server);
-
-    return (x->report.is_unstored && !x->report.has_failed) ||
-           (h->start_end_ms &&
-            (h->is_on || !x->hello.epoch[0] || x->hello.revision < h->start_revision));
-}
-
 static void run(struct task *t, unsigned notes)
 {
     struct hold *h = CONTAINER(t, struct hold, task);
     struct err err;
 
-    if ((notes & NOTE_REFRESH) && refresh(h, &err)) {
+    (void)notes; /* both timers ask for the same */
+    if (refresh(h, &err)) {
         log_error("the reports of hosts cannot be followed, trying again: %s", err.text);
         timer_in(&h->timer, RETRY_MS);
     }
-    if (notes & NOTE_START)
-        check_start(h);
 }
 
 /* ---- commands ---- */
@@ -362,6 +349,8 @@ int hold_agree(struct server_state *s, struct ledger_audit *audit, struct err *e
     if (read_rows(h, err) || keep_unconfirmed(s, "an administrator has agreed to it", err) ||
         (h->server->lost_revocation_ms && add_revocation(h, err)))
         return -1;
+    if (audit)
+        audit->message = hold_describe_agreement(h, &h->arena);
     next = h->agreement;
     for (size_t i = 0; i < h->row_count; i++) {
         if (h->rows[i].reason == HOLD_PROVEN)
@@ -377,8 +366,9 @@ int hold_init(struct hold *h, struct server_state *s, struct err *err)
     h->server = s;
     arena_init(&h->arena);
     task_init(&h->task, s->loop, run);
-    timer_init(&h->timer, &h->task, NOTE_REFRESH);
-    timer_init(&h->start_timer, &h->task, NOTE_START);
+    timer_init(&h->timer, &h->task, 1);
+    timer_init(&h->await_timer, &h->task, 1);
+    hold_start_init(h);
     hold_reports_init(&h->reports, s);
     h->listener = (struct publish_listener){.on_published = on_published, .arg = h};
     publish_listen(s->publish, &h->listener);
@@ -387,13 +377,8 @@ int hold_init(struct hold *h, struct server_state *s, struct err *err)
     h->watch = store_watch_open(s->store, STR(HOLD_PREFIX), 0, on_rows, h, err);
     if (!h->watch || read_rows(h, err))
         return -1;
-    h->is_on = h->row_count > 0;
+    h->is_on = s->holds_rules = h->row_count > 0;
     hold_refresh_soon(h);
-    if (store_is_shared(s->store)) /* its state is not lost with one machine */
-        return 0;
-    h->start_revision = (uint64_t)revision_current(s->revisions);
-    h->start_end_ms = loop_now_ms(s->loop) + START_MS;
-    timer_in(&h->start_timer, 0);
     return 0;
 }
 
@@ -408,7 +393,8 @@ void hold_done(struct hold *h)
     store_watch_close(h->watch);
     list_remove(&h->listener.link);
     timer_stop(&h->timer);
-    timer_stop(&h->start_timer);
+    timer_stop(&h->await_timer);
+    hold_start_done(&h->start);
     task_forget(&h->task);
     arena_done(&h->arena);
 }

@@ -3,11 +3,12 @@
  * A host's stamp shows whether it has a revision that the history lacks (session_stamp.c). Such a
  * host is stored as a row, and after a restore so is each host that has yet to report. While there
  * is a row, agents keep their rules and take only endpoints, and a host without rules gets none.
- * A row ends when the awaited host reports, when the documents are again those of its stamp, or
- * when an administrator agrees. Stamps are signed, so after that a host cannot invent another.
+ * A row ends when the documents are again those of its stamp, or when an administrator agrees.
+ * Stamps are signed, so after that a host cannot invent another. The row of an awaited host ends
+ * when it reports, or a short time after another host has.
  *
  * A server cannot tell a reset to a snapshot from a restart. So after each start, a host that would
- * get other rules than it has waits until the other hosts have connected again.
+ * get other rules than it has waits until the other hosts have connected again, and so do tokens.
  *
  * A confirmation makes no revision, so it counts as an agreement, which stamps attest too. A change
  * that awaits confirmation is not undone while the server may be behind, and it is kept if the
@@ -29,12 +30,17 @@
 
 struct hold_row;
 struct ledger_audit;
+struct peer_answer;
 struct registry_host;
 
 /* May no host get the server's rules? */
 bool hold_is_on(const struct server_state *s);
 /* Has the server just started, so that it may not know yet? */
 bool hold_is_starting(const struct server_state *s);
+/* Is that wait over for good? */
+bool hold_has_started(const struct server_state *s);
+/* Is there a hold that the reports of the next seconds may end? */
+bool hold_is_deciding(const struct server_state *s);
 /* Why a host does not get the newest revision; NULL unless the server is known to be behind. */
 const char *hold_refusal(const struct server_state *s);
 /* Is there a hold, or may a report of a host still begin one or confirm a change? */
@@ -43,12 +49,42 @@ bool hold_is_possible(const struct server_state *s);
 void hold_write_cause(const struct server_state *s, struct json_writer *w);
 /* On the writer, after a change: end the hold now if the missing documents are back. */
 void hold_note_change(struct server_state *s);
-/* An Envoy has connected. It cannot report, so its host is no longer awaited. */
-void hold_note_envoy(struct server_state *s);
 /* On the writer, after a confirmation: give the agents a stamp that attests it. */
 int hold_note_confirmation(struct server_state *s, struct err *err) MUST_USE;
 /* On the writer, after a revocation that is no document: the same. */
 int hold_note_revocation(struct server_state *s, struct err *err) MUST_USE;
+
+struct hold_wait {
+    struct list_node link; /* removing it cancels the wait */
+    void (*resume)(struct hold_wait *w);
+};
+
+/* While hold_is_starting: have `resume` called once, when that has ended. */
+void hold_await_start(struct server_state *s, struct hold_wait *w);
+
+/* ---- Envoy, which keeps stamps in the versions of its resources ---- */
+
+struct stamp_verdict {
+    int64_t order; /* greater for a later stamp; 0: this is no signed stamp */
+    bool is_lost;  /* this server lacks something that it attests */
+    bool holds;    /* and the mesh has not given that up */
+};
+
+/* That of the published revision, for this turn. It is empty during a hold. */
+struct str hold_stamp(const struct server_state *s);
+struct stamp_verdict hold_judge_stamp(const struct server_state *s, struct str stamp);
+/* Have the writer judge it, and store the result. This server's copy may only be late. */
+struct peer_call *hold_report_stamp(struct server_state *s, struct str host_id, struct str stamp,
+                                    void (*done)(void *arg, const struct peer_answer *answer),
+                                    void *arg);
+/* After that: begin the hold now if the writer has stored a reason. */
+int hold_follow_report(struct server_state *s, struct err *err) MUST_USE;
+/* An Envoy has connected. It may have no stamp, so its host is no longer awaited. */
+void hold_note_envoy(struct server_state *s);
+/* Make the wait after the start last for at least this long. */
+void hold_expect_report(struct server_state *s, int64_t within_ms);
+
+/* ---- the API ---- */
 
 /* Write the members that say which hosts have newer rules, and what would change and open. */
 void hold_write(const struct server_state *s, struct json_writer *w);

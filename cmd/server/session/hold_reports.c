@@ -6,9 +6,10 @@
 #include "mesh/os/log.h"
 #include "store/records/registry.h"
 
-#define ROUTE      "hold.report"
-#define RETRY_MS   1000
-#define EXAMINE_MS 50 /* between two hosts, each of which costs a catalog */
+#define ROUTE       "hold.report"
+#define STAMP_ROUTE "hold.stamp"
+#define RETRY_MS    1000
+#define EXAMINE_MS  50 /* between two hosts, each of which costs a catalog */
 /* Limit (Servers): Size of the documents that a host reports to a server that is behind.
  * If exceeded: `weft status` says that the host's rules were not compared. */
 #define KEPT_BYTES_MAX (1u << 20)
@@ -26,34 +27,58 @@ static bool replaces(const struct hold_row *new, const struct hold_row *old)
 }
 
 /* A host without a stamp says nothing about the mesh. */
-static int store_report(struct store *store, struct str body, struct arena *a, struct err *err)
+static int store_report(const struct server_state *s, const struct hold_row *report,
+                        struct arena *a, struct err *err)
 {
-    struct hold_row rows[2], report, old, any;
+    struct hold_row rows[2], old, any;
     size_t count = 0;
 
-    if (hold_row_decode(arena_str(a, body), a, &report, err) ||
-        hold_row_read(store, report.host, a, &old, err) ||
-        hold_row_read(store, STR(HOLD_ANY_HOST), a, &any, err))
+    if (hold_row_read(s->store, report->host, a, &old, err) ||
+        hold_row_read(s->store, STR(HOLD_ANY_HOST), a, &any, err))
         return -1;
-    if (replaces(&report, &old) || report.revoked_ms > old.revoked_ms) {
-        struct hold_row kept = replaces(&report, &old) ? report : old;
+    if (replaces(report, &old) || report->revoked_ms > old.revoked_ms) {
+        struct hold_row kept = replaces(report, &old) ? *report : old;
 
-        kept.revoked_ms = MAX(report.revoked_ms, old.revoked_ms);
+        kept.revoked_ms = MAX(report->revoked_ms, old.revoked_ms);
         NEXT_IN(rows, count) = kept;
     }
-    if (any.reason != HOLD_NONE && report.revision >= 0)
+    if (any.reason != HOLD_NONE && report->revision >= 0)
         NEXT_IN(rows, count) = (struct hold_row){.host = any.host};
-    return hold_rows_write(store, rows, count, err);
+    if (hold_rows_write(s->store, rows, count, err))
+        return -1;
+    hold_note_report(&s->sessions->hold, report);
+    return 0;
 }
 
 static void run_route(struct peer_request *r)
 {
-    const struct server_state *s = r->owner;
+    struct hold_row report;
     struct arena a;
     struct err err;
 
     arena_init(&a);
-    if (store_report(s->store, r->body, &a, &err))
+    if (hold_row_decode(arena_str(&a, r->body), &a, &report, &err) ||
+        store_report(r->owner, &report, &a, &err))
+        peer_refuse(r, &err);
+    else
+        peer_answer(r, STR("{}"));
+    arena_done(&a);
+}
+
+/* The body is the id of the host, a blank and the stamp. */
+static void run_stamp_route(struct peer_request *r)
+{
+    struct str stamp = r->body, host_id = STR_NONE;
+    struct hold_row report;
+    struct arena a;
+    struct err err;
+    int rc;
+
+    arena_init(&a);
+    (void)str_cut(&stamp, ' ', &host_id); /* the body then has no signed stamp */
+    rc = session_check_stamp(r->owner, stamp, &report, &err);
+    report.host = host_id;
+    if (rc || store_report(r->owner, &report, &a, &err))
         peer_refuse(r, &err);
     else
         peer_answer(r, STR("{}"));
@@ -109,6 +134,20 @@ void hold_report_hello(struct session *x)
     }
     send_report(x);
     hold_note_claim(h, row);
+}
+
+struct peer_call *hold_report_stamp(struct server_state *s, struct str host_id, struct str stamp,
+                                    peer_done_fn *done, void *arg)
+{
+    struct peer_question q = {.route = STAMP_ROUTE, .follows = true};
+    struct peer_call *call;
+    struct arena a;
+
+    arena_init(&a);
+    q.body = arena_printf(&a, "%.*s %.*s", STR_ARG(host_id), STR_ARG(stamp));
+    call = peers_call_writer(s->peers, &q, done, arg);
+    arena_done(&a);
+    return call;
 }
 
 void hold_take_kept(struct session *x, const struct node *msg)
@@ -202,11 +241,15 @@ void hold_reports_init(struct hold_reports *all, struct server_state *s)
     all->route =
         (struct peer_route){.name = ROUTE, .run = run_route, .owner = s, .needs_writer = true};
     peers_add_route(s->peers, &all->route);
+    all->stamp_route = (struct peer_route){
+        .name = STAMP_ROUTE, .run = run_stamp_route, .owner = s, .needs_writer = true};
+    peers_add_route(s->peers, &all->stamp_route);
 }
 
 void hold_reports_done(struct hold_reports *all)
 {
     peers_remove_route(&all->route);
+    peers_remove_route(&all->stamp_route);
     timer_stop(&all->timer);
     timer_stop(&all->retry_timer);
     task_forget(&all->task);

@@ -232,6 +232,26 @@ void hold_write(const struct server_state *s, struct json_writer *w)
     arena_done(&a);
 }
 
+struct str hold_describe_agreement(const struct hold *h, struct arena *a)
+{
+    struct str text = STR("");
+    struct summary m;
+
+    summarize(h, &m);
+    add_hosts(h->server, &m);
+    if (h->server->lost_revocation_ms)
+        text = arena_printf(a, "gives up revocations until %.*s; ",
+                            STR_ARG(format_time(h->server->lost_revocation_ms, a)));
+    text = arena_printf(a, "%.*sopens %.*s", STR_ARG(text),
+                        STR_ARG(m.openings.count ? join(&m.openings, SENTENCES_SHOWN, "; ", a)
+                                                 : STR("nothing that is known")));
+    if (m.uncompared.count)
+        text = arena_printf(a, "%.*s; not compared: %.*s", STR_ARG(text),
+                            STR_ARG(join(&m.uncompared, NAMES_SHOWN, ", ", a)));
+    summary_done(&m);
+    return text;
+}
+
 /* ---- problems ---- */
 
 static struct str describe_newest(const struct summary *m, struct arena *a)
@@ -270,8 +290,7 @@ static void raise_cause(struct hold *h, const struct summary *m, struct arena *a
     else if (m->awaited.count > 0 || m->awaits_any)
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
                       "the restored server may be behind, so no host gets its rules. It waits for "
-                      "a report of %.*s: start the agent there, run weft host remove if the host "
-                      "is gone for good, or go on with weft agree",
+                      "a report of %.*s: start the agent there, or go on with weft agree",
                       STR_ARG(name_awaited(m, a)));
     else
         problem_clear(slot);

@@ -15,6 +15,7 @@
 #include "cmd/server/publish/registration.h"
 #include "cmd/server/session/hold.h"
 #include "cmd/server/session/session.h"
+#include "mesh/base/backoff.h"
 #include "mesh/base/multimap.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/os/problems.h"
@@ -103,7 +104,7 @@ struct hold_reports {
     struct server_state *server;
     struct task task;
     struct timer timer, retry_timer;
-    struct peer_route route;
+    struct peer_route route, stamp_route;
     struct list_node waiting;
     hold_examine_fn *examine;
 };
@@ -120,11 +121,24 @@ struct host_report {
     bool has_moved; /* as HOLD_MOVED, whatever the reason in `row` */
 };
 
+#define HOLD_RETURN_MS (BACKOFF_OUTAGE_MS + 3000) /* in which a running agent connects */
+
+/* hold_start.c */
+struct hold_start {
+    struct task task;
+    struct timer timer;
+    struct list_node waiting; /* of struct hold_wait */
+    uint64_t revision;        /* at the start */
+    int64_t end_ms;
+    int64_t reports_ms; /* until then a connected host may still report */
+    bool has_writer, is_waiting, is_over;
+};
+
 /* hold.c */
 struct hold {
     struct server_state *server;
     struct task task;
-    struct timer timer, start_timer;
+    struct timer timer, await_timer;
     struct job job;
     struct store_watch *watch;
     struct publish_listener listener;
@@ -136,8 +150,8 @@ struct hold {
     struct hold_revocations revocations;
     int64_t revoked_ms;   /* the last of those */
     int64_t next_ms;      /* before which the rows are not read again */
-    int64_t start_end_ms; /* 0: the hosts have connected since the start */
-    uint64_t start_revision;
+    int64_t await_end_ms; /* when awaited hosts are given up; 0: no host has reported */
+    struct hold_start start;
     struct problem *problems[4];
     bool is_on, is_behind;
 };
@@ -328,6 +342,9 @@ bool session_may_be_behind(const struct session *x);
 /* Fill in x->report.row, which says whether the agent has rules that the database lacks. Fails if
  * the history cannot be read. */
 int session_check_history(struct session *x, const struct node *hello, struct err *err) MUST_USE;
+/* The same for the stamp of an Envoy. The revision of `out` is -1 unless the stamp is signed. */
+int session_check_stamp(const struct server_state *s, struct str text, struct hold_row *out,
+                        struct err *err) MUST_USE;
 /* The digest of all documents of the head. */
 struct str session_head_digest(const struct server_state *s);
 
@@ -341,7 +358,15 @@ bool hold_lacks_documents(const struct hold *h, const struct hold_row *row);
 bool hold_counts(const struct hold *h, const struct hold_row *row);
 /* Begin the hold if the row counts, without waiting for the writer. */
 void hold_note_claim(struct hold *h, const struct hold_row *row);
+void hold_note_report(struct hold *h, const struct hold_row *row); /* on the writer */
+bool hold_has_unread_report(const struct hold *h);
 void hold_refresh_soon(struct hold *h);
+void hold_tell_hosts(struct hold *h); /* that the hold or the start has begun or ended */
+
+/* ---- hold_start.c ---- */
+
+void hold_start_init(struct hold *h);
+void hold_start_done(struct hold_start *t);
 /* The session gets SESSION_PUSH when this may have changed. */
 bool hold_delays_welcome(const struct session *x);
 
@@ -357,6 +382,7 @@ void hold_take_kept(struct session *x, const struct node *msg);
 /* ---- hold_status.c ---- */
 
 void hold_update_problems(struct hold *h);
+struct str hold_describe_agreement(const struct hold *h, struct arena *a); /* for the audit log */
 
 /* ---- session_push.c ---- */
 

@@ -132,6 +132,15 @@ void session_write_stamp(const struct session *x, uint64_t revision, struct json
         log_error("a revision is sent without its stamp host=%s: %s", x->host_name, err.text);
 }
 
+struct str hold_stamp(const struct server_state *s)
+{
+    struct err ignored; /* the Envoy gets one with the next revision */
+
+    if (hold_is_on(s) || make_stamp(s, publish_revision(s->publish), &ignored))
+        return STR_NONE;
+    return str_from(s->sessions->stamps.text);
+}
+
 /* ---- places in a shared store ---- */
 
 static int64_t published_seq(const struct server_state *s)
@@ -258,28 +267,64 @@ static int check_revocation(const struct server_state *s, const struct stamp *st
     return 0;
 }
 
+static int check_stamp(const struct server_state *s, const struct stamp *stamp,
+                       struct hold_row *row, struct err *err)
+{
+    bool is_known;
+
+    if (is_in_history(s, stamp, &is_known, err) || check_revocation(s, stamp, row, err))
+        return -1;
+    row->revision = stamp->revision;
+    row->at_ms = MAX(stamp->at_ms, stamp->agreed_ms);
+    if (!is_known)
+        row->reason = stamp->is_signed ? HOLD_PROVEN : HOLD_CLAIMED;
+    if (row->reason == HOLD_PROVEN)
+        row->digest = stamp->digest;
+    return 0;
+}
+
+int session_check_stamp(const struct server_state *s, struct str text, struct hold_row *out,
+                        struct err *err)
+{
+    struct stamp stamp;
+
+    *out = (struct hold_row){.revision = -1};
+    return read_stamp(s, text, &stamp) && stamp.is_signed ? check_stamp(s, &stamp, out, err) : 0;
+}
+
+struct stamp_verdict hold_judge_stamp(const struct server_state *s, struct str text)
+{
+    struct hold_row row = {0};
+    struct stamp_verdict v = {0};
+    struct err ignored; /* the writer judges it then */
+    struct stamp stamp;
+
+    if (!read_stamp(s, text, &stamp) || !stamp.is_signed)
+        return v;
+    v.order = MAX(MAX(stamp.at_ms, stamp.agreed_ms), stamp.revoked_ms) + 1;
+    v.holds = check_stamp(s, &stamp, &row, &ignored) || hold_counts(&s->sessions->hold, &row);
+    v.is_lost = v.holds || row.reason != HOLD_NONE;
+    return v;
+}
+
 int session_check_history(struct session *x, const struct node *hello, struct err *err)
 {
     const struct server_state *s = x->server;
     struct hold_row *row = &x->report.row;
-    bool is_known = true;
     struct stamp stamp;
 
     *row = (struct hold_row){.host = str_from(x->host_id), .revision = -1};
     if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
         return 0;
     if (read_stamp(s, node_text(hello, "stamp"), &stamp)) {
-        if (is_in_history(s, &stamp, &is_known, err) || check_revocation(s, &stamp, row, err))
+        if (check_stamp(s, &stamp, row, err))
             return -1;
-        row->revision = stamp.revision;
-        row->at_ms = MAX(stamp.at_ms, stamp.agreed_ms);
-    } else if (strcmp(x->hello.epoch, store_epoch(s->store)) == 0) {
-        is_known = node_uint(hello, "revision") <= (uint64_t)revision_current(s->revisions);
+    } else if (strcmp(x->hello.epoch, store_epoch(s->store)) == 0 &&
+               node_uint(hello, "revision") > (uint64_t)revision_current(s->revisions)) {
+        row->reason = HOLD_CLAIMED;
     }
-    if (!is_known)
-        row->reason = stamp.is_signed ? HOLD_PROVEN : HOLD_CLAIMED;
     if (row->reason == HOLD_PROVEN) {
-        str_fit(x->report.digest, sizeof(x->report.digest), stamp.digest);
+        str_fit(x->report.digest, sizeof(x->report.digest), row->digest);
         row->digest = str_from(x->report.digest);
     }
     x->report.has_moved = has_moved_on(x, hello);

@@ -215,6 +215,7 @@ static void tick(struct task *t, unsigned notes)
     report(g, &v);
     own.is_cut_off = v.is_cut_off || g->is_closed;
     own.is_well = !own.is_cut_off && peers_reach_writer(s->peers);
+    own.is_starting = !hold_has_started(s);
     peers_set_status(s->peers, &own);
     if (v.surplus > 0 || !v.best)
         g->surplus = v.surplus;

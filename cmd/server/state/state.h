@@ -21,7 +21,8 @@ struct host_hooks {
     void (*on_evicted)(void *arg, struct str host_id, const char *why);
     void (*on_regranted)(void *arg, struct str host_id);
     void (*on_certified)(void *arg, struct str host_id, int64_t not_after_ms);
-    void (*on_hold)(void *arg); /* the hold or the start has begun or ended (session/hold.h) */
+    void (*on_hold)(void *arg);  /* the hold or the start has begun or ended (session/hold.h) */
+    void (*on_stamp)(void *arg); /* an agreement or a revocation changes the stamp */
     bool (*has_envoy)(void *arg, struct str host_id);
     /* Is an Envoy about to get this publication? `late` gets the name of a host that lacks it. */
     bool (*awaits_envoy)(void *arg, uint64_t publication, struct str *late);
@@ -54,4 +55,5 @@ struct server_state {
     struct sessions *sessions;
     struct peers *peers;
     int64_t lost_revocation_ms; /* of the last one that hosts attest and the store lacks; 0: none */
+    bool holds_rules;           /* as hold_is_on, for the parts below session/ */
 };

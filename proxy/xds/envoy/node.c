@@ -48,6 +48,8 @@ struct str envoy_node_write(const struct envoy_node *n, struct arena *a)
         msg_bool(root, "ipv6", true);
     if (n->has_short_drain)
         msg_bool(root, "shortDrain", true);
+    if (n->has_private_admin)
+        msg_bool(root, "privateAdmin", true);
     for (size_t i = 0; i < n->service_count; i++)
         add_service(root, n->services[i]);
     for (size_t i = 0; i < n->listener_count; i++) {
@@ -123,6 +125,7 @@ int envoy_node_read(struct str text, struct arena *a, struct envoy_node *out, st
     n.locality = node_text(root, "locality");
     n.has_ipv6 = node_is_true(root, "ipv6");
     n.has_short_drain = node_is_true(root, "shortDrain");
+    n.has_private_admin = node_is_true(root, "privateAdmin");
     n.registrations = list_of(root, "services", LIMIT_SERVICES_PER_HOST, a, err);
     listeners = list_of(root, "listeners", LIMIT_LISTENERS_PER_HOST, a, err);
     if (!n.registrations || !listeners || (n.locality.n && locality_check(n.locality, err)))

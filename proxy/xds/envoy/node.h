@@ -1,6 +1,6 @@
 /* The services.d of an Envoy's host, carried as one text in node.metadata of the bootstrap file.
  *
- * Format:    {"network":NAME,"locality":TEXT,"ipv6":true,"shortDrain":true,
+ * Format:    {"network":NAME,"locality":TEXT,"ipv6":true,"shortDrain":true,"privateAdmin":true,
  *            "listeners":[{"name","bind","service","port"}...],
  *            "services":[REGISTRATION...]}. A registration (mesh/catalog/sync.h) also has "bind",
  *            "proxyProtocol" and "underscores".
@@ -16,8 +16,9 @@
 
 struct envoy_node {
     struct str network, locality;
-    bool has_ipv6;        /* the kernel can bind [::] */
-    bool has_short_drain; /* an export has seen that on the command line of its Envoy */
+    bool has_ipv6;          /* the kernel can bind [::] */
+    bool has_short_drain;   /* an export has seen that on the command line of its Envoy */
+    bool has_private_admin; /* the bootstrap file keeps /config_dump from its TCP address */
     struct local_service *services;
     size_t service_count;
     struct local_listener *listeners;

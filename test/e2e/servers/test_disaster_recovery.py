@@ -2,6 +2,8 @@
 
 import json
 import shutil
+import time
+from concurrent.futures import ThreadPoolExecutor, TimeoutError
 
 import pytest
 
@@ -195,6 +197,29 @@ def test_a_former_server_stops_after_a_restore_unless_that_was_forced(mesh, is_d
         (second.host.state / "superseded").unlink()
         second.start()
     wait_until("it goes on", lambda: apply(second, "later").returncode == 0, every=0.3)
+
+
+def test_with_etcd_a_token_waits_for_the_hosts_after_a_start_unless_another_server_has_run_on(mesh):
+    servers = Servers(mesh, 2)
+    web, token = mesh.host("web").join(), mesh.token(uses=2)
+    for server in servers:
+        server.stop()
+    web.agent.stop()
+    for server in servers:
+        server.start()
+    servers.wait_linked()
+    with ThreadPoolExecutor(1) as thread:
+        joining = thread.submit(mesh.host("early").weft, "join", token, "--name", "early")
+        with pytest.raises(TimeoutError):
+            joining.result(2)
+        web.start_agent()
+        assert joining.result().returncode == 0
+
+    servers[0].stop()
+    servers[0].start()
+    began = time.monotonic()
+    mesh.host("late").join(token, start=False)
+    assert time.monotonic() - began < 10
 
 
 def test_three_servers_hold_back_the_rules_of_a_backup_until_one_is_told_to_agree(mesh):

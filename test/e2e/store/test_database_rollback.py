@@ -2,10 +2,11 @@
 
 import json
 import shutil
+from concurrent.futures import ThreadPoolExecutor, TimeoutError
 
 import pytest
 from conftest import APP
-from envoy import Envoy
+from envoy import APIS, Envoy
 from fixtures.envoy_hosts import behind_envoy
 from mesh import Mesh, wait_until
 from sites import must
@@ -113,7 +114,8 @@ def test_hosts_keep_their_rules_until_an_administrator_agrees(m, way):
     assert "default/secret refuses less" in must(m.control.weft("agree"))
     assert not is_denied(m, "/secret") and is_denied(m, "/other0")
     assert BEHIND not in problems(m)
-    assert len(m.api("GET", "/v1/audit?action=agree&limit=1")[1]["items"]) == 1
+    (row,) = m.api("GET", "/v1/audit?action=agree&limit=1")[1]["items"]
+    assert "opens default/" in row["message"] and "default/secret" in row["message"]
 
 
 @each_way
@@ -232,6 +234,43 @@ def test_a_lost_revocation_holds_the_server_until_an_administrator_agrees(m, wha
     assert BEHIND not in problems(m) and operator_works() == (what != "operator" and way == "snapshot")
 
 
+def test_after_a_start_no_token_works_before_the_hosts_can_have_reported(m):
+    operator = must(m.control.weft("operator", "create", "early", "--role", "admin")).split()[0]
+    agents = [m[name] for name in ("web", "api", "shop")]
+    token = m.token()
+    make_copies(m)
+    m.wait_synced()
+    revoke(m, "operator", "revoke", "early")
+    m.server_process.stop()
+    for host in agents:
+        host.agent.stop()
+    go_back(m, "snapshot")
+    with ThreadPoolExecutor(2) as threads:
+        calls = [
+            threads.submit(m["shop"].weft, "get", "hosts", env={"WEFT_TOKEN": operator}),
+            threads.submit(m.host("early").weft, "join", token),
+        ]
+        with pytest.raises(TimeoutError):
+            calls[0].result(1)
+        for host in agents:
+            host.start_agent()
+        assert [call.result().returncode for call in calls] == [6, 6]
+
+
+def test_a_dead_host_does_not_hold_up_a_restore():
+    with Mesh() as m:
+        m.server()
+        serving(m, "web", "web").join(services="web")
+        m.wait_service(m.host("shop").join(), URL)
+        dead = m.host("dead").join()
+        must(m.control.weft("backup", "older.backup"))
+        dead.agent.kill()
+        go_back(m, "restore")
+        must(m.apply_raw(deny("later", "/later")))
+        wait_until("it is in force", lambda: is_denied(m, "/later"))
+        assert "behind" not in problems(m)
+
+
 def test_a_restored_server_waits_for_a_host_that_is_away(m):
     web, api, shop = m["web"], m["api"], m["shop"]
     m.server_process.stop()
@@ -311,6 +350,56 @@ def test_an_envoy_keeps_its_rules(api):
         assert is_denied(m, "/secret") and not is_denied(m, "/other") and m["shop"].http(URL).status == 200
         agree(m)
         wait_until("it has the server's rules", lambda: is_denied(m, "/other") and not is_denied(m, "/secret"))
+
+
+@pytest.mark.parametrize("api", [a if a == "delta" else pytest.param(a, marks=pytest.mark.takes_long) for a in APIS])
+def test_in_a_mesh_without_agents_an_envoy_shows_what_is_lost(api):
+    with Mesh() as m:
+        m.server()
+        envoy = Envoy(behind_envoy(m.host("web"), "web", 8080, "http").join(start=False), api)
+        url = f"http://{envoy.host.ip4}:8080/"
+        m.host("shop")
+
+        def stamp():
+            if api == "files":
+                envoy.write()
+                return "/" + (envoy.folder / "stamp").read_text()
+            return envoy.admin("/stats?filter=cds.version_text")
+
+        def told():
+            if api == "files":
+                envoy.host.weft("export", "xds", envoy.folder)
+            return problems(m)
+
+        def says(words):
+            wait_until(f"the server says: {words}", lambda: words in told())
+
+        envoy.wait()
+        make_copies(m)
+        m.apply_raw(deny("secret", "/secret"))
+        envoy.wait()
+        wait_until("Envoy has the stamp", lambda: stamp().split("/")[2] == str(m.revision()))
+        go_back(m, "snapshot")
+        says("Newer ones")
+        assert is_denied(m, "/secret", url)
+        must(m.apply_raw(deny("secret", "/secret")))
+        envoy.wait()
+
+        must(m.control.weft("operator", "create", "ann", "--role", "admin"))
+        make_copies(m)
+        envoy.wait()
+        must(m.control.weft("operator", "revoke", "ann"))
+        wait_until("Envoy has the revocation", lambda: stamp().split("/")[5] != "0")
+        go_back(m, "snapshot")
+        says("repeat the revocations")
+        must(m.control.weft("agree"))
+
+        envoy.wait()
+        make_copies(m)
+        go_back(m, "restore")
+        wait_until("nothing is missing", lambda: "behind" not in told())
+        envoy.wait()
+        assert is_denied(m, "/secret", url)
 
 
 def test_a_host_is_told_that_a_restored_server_has_a_former_root():

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from envoy import APIS, NO_DRAIN, Envoy
-from fixtures.envoy_hosts import behind_envoy, document, gateway, make_certificate
+from fixtures.envoy_hosts import behind_envoy, document, gateway, listener, make_certificate
 from jwt import Issuer
 from mesh import APP, PATIENCE, Mesh, wait_until
 
@@ -378,3 +378,49 @@ def test_a_policy_does_not_wait_for_a_route_that_envoy_refuses(m):
     m.apply(routes("/"), sync=False)
     wait_until("the table is accepted", lambda: edge.settle() is None and statuses() == [200, 403])
     change(m, routes("/") + deny, False)
+
+
+def test_a_provider_keeps_its_place_when_others_move(m):
+    """Envoy gets a provider before the rules for it, which must not lead to another one meanwhile."""
+    guard = policy("CUSTOM", ON_PATH, provider={"name": "login"})
+
+    def places():
+        filters = m.envoys[0].state()["extension_configs"].items()
+        return [name for name, f in filters if "http_service" in f["typed_config"]]
+
+    change(m, providers("other", "login") + guard, True)
+    wait_for_status(m, "service", 401)
+    (place,) = places()
+    for names in ("login", "other"), ("login",), ("other", "new", "login"):
+        change(m, providers(*names), True)
+        assert places() == [place]
+    change(m, providers("login") + guard, False)
+
+
+def test_a_rule_for_callers_removes_the_other_spellings_of_its_header():
+    with Mesh() as m:
+        m.server()
+        m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
+        envoy = Envoy(listener(m.host("shop")).join(start=False))
+        rule = {"headers": {"request": {"set": {"x-user": "ann"}}}, "route": [{"destination": {"host": "web"}}]}
+        m.apply(document("VirtualService", "web", {"hosts": ["web"], "http": [rule]}))
+        envoy.wait()
+        sent = {"x_user": "root", "x.user": "root", "x_other": "1"}
+        seen = dict(envoy.call("http://web:8080/", headers=sent).json()["headers"])
+        assert {name: seen.get(name) for name in ("x-user", *sent)} == {
+            "x-user": "ann",
+            "x_user": None,
+            "x.user": None,
+            "x_other": "1",
+        }
+
+
+def test_status_names_an_envoy_whose_bootstrap_file_shows_its_keys():
+    with Mesh() as m:
+        m.server()
+        envoy = Envoy(listener(m.host("shop")).join(start=False), start=False)
+        envoy.bootstrap.write_text(envoy.bootstrap.read_text().replace("privateAdmin", "former"))
+        envoy.start().wait()
+        for host in m.control, envoy.host:
+            done = host.weft("status")
+            assert done.returncode == 1 and "former bootstrap file" in done.stdout, done

@@ -1,12 +1,14 @@
 /* The entrance of the API. A request waits until this server's copy of the store has every write
  * that was acknowledged before it arrived. A request that writes then waits for its turn at the
- * writer. With a single server nothing waits.
+ * writer. With a single server nothing waits for these. After a start, a request with a token waits
+ * until the hosts can have shown that the server has lost its revocation (session/hold.h).
  *
  * Errors:  if that cannot be established, the request is served from the copy with a Warning field,
  *          but no host is told that it is not a member.
  * Threads: the server's loop.
  */
 #include "cmd/server/api/dispatch/dispatch.h"
+#include "cmd/server/session/hold.h"
 #include "mesh/base/mem.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
@@ -18,6 +20,7 @@
 
 struct waiting {
     struct store_wait wait;
+    struct hold_wait start;
     struct serve_request *r;
     bool is_current;
 };
@@ -94,17 +97,36 @@ static void on_gone(struct serve_request *r)
 {
     struct waiting *w = r->user;
 
+    list_remove(&w->start.link);
     store_wait_cancel(&w->wait);
     mem_free(w);
 }
 
+static void on_started(struct hold_wait *start)
+{
+    struct waiting *w = CONTAINER(start, struct waiting, start);
+    struct store *store = ((const struct api *)w->r->owner)->server->store;
+
+    if (store_barrier(store, &w->wait, on_passed))
+        on_passed(&w->wait, !store_is_stale(store));
+}
+
+/* Joins and logins have theirs in the body. A host that recovers must be able to report. */
+static bool has_token(const struct serve_request *r)
+{
+    const struct api_route *route = api_writing_route(r);
+
+    return role_has_token(r) ||
+           (route && route->access == ACCESS_ANYONE && !str_eq(r->path, STR("/v1/agent/recover")));
+}
+
 void api_handle(struct serve_request *r)
 {
-    struct store *store = ((const struct api *)r->owner)->server->store;
+    struct server_state *s = ((const struct api *)r->owner)->server;
     struct waiting *w;
 
     r->api = "server";
-    if (is_exempt(r) || is_only_passed_on(store, r)) {
+    if (is_exempt(r) || is_only_passed_on(s->store, r)) {
         api_dispatch(r);
         return;
     }
@@ -112,6 +134,10 @@ void api_handle(struct serve_request *r)
     w->r = r;
     r->user = w;
     r->on_gone = on_gone;
-    if (store_barrier(store, &w->wait, on_passed))
-        on_passed(&w->wait, !store_is_stale(store));
+    w->start.resume = on_started;
+    list_init(&w->start.link);
+    if (hold_is_starting(s) && has_token(r))
+        hold_await_start(s, &w->start);
+    else
+        on_started(&w->start);
 }

@@ -23,9 +23,9 @@ static const struct node *field(const struct node *request, struct str name, str
     return n ? n : node_get(request, camel_case);
 }
 
-/* A DiscoveryResponse of these resources. Returns its version. */
+/* A DiscoveryResponse of these resources. Returns its version without the stamp. */
 static struct str write_response(struct arena *a, enum xds_type type, const struct map *resources,
-                                 struct buf *out)
+                                 struct str stamp, struct buf *out)
 {
     const struct map_entry *e;
     uint8_t digest[HASH_BYTES];
@@ -41,7 +41,8 @@ static struct str write_response(struct arena *a, enum xds_type type, const stru
     hash_sha256(str_sub(buf_str(out), at, out->n), digest);
     json_end(&w);
     version = arena_hex(a, digest, VERSION_BYTES);
-    json_str(&w, "version_info", version);
+    json_strf(&w, "version_info", "%.*s%s%.*s", STR_ARG(version), stamp.n ? "/" : "",
+              STR_ARG(stamp));
     json_end(&w);
     return version;
 }
@@ -79,13 +80,35 @@ static bool is_held(const struct envoy *e, enum xds_type type, const struct node
     return is;
 }
 
-static void answer_poll(struct api_call *c, struct envoy *e, enum xds_type type,
-                        const struct node *request)
+struct poll {
+    enum xds_type type;
+    const struct node *request;
+    struct str version, stamp; /* that Envoy has, and that it gets */
+    bool needs_stamp;
+};
+
+/* Polls for endpoints are many, and have no stamp. */
+static void read_version(struct envoy *e, struct poll *p)
 {
-    const struct node *has = field(request, STR("version_info"), STR("versionInfo"));
+    const struct node *has = field(p->request, STR("version_info"), STR("versionInfo"));
+    struct str stamp;
+    bool is_known;
+
+    p->version = has ? has->text : STR_NONE;
+    stamp = xds_cut_stamp(&p->version);
+    is_known = envoy_take_stamp(e, p->type, stamp);
+    p->stamp = p->type == XDS_ENDPOINTS ? STR_NONE : hold_stamp(e->server);
+    p->needs_stamp =
+        p->stamp.n && !str_eq(p->stamp, stamp) && (!is_known || p->type == XDS_STAMPED);
+}
+
+static void answer_poll(struct api_call *c, struct envoy *e, const struct poll *p)
+{
+    const enum xds_type type = p->type;
+    const struct node *request = p->request;
     const struct node *names = field(request, STR("resource_names"), STR("resourceNames"));
     const struct node *error = field(request, STR("error_detail"), STR("errorDetail"));
-    struct envoy_poll_report report = {.has_any = has && has->text.n,
+    struct envoy_poll_report report = {.has_any = p->version.n > 0,
                                        .error = error ? node_text(error, "message") : STR_NONE};
     const struct map_entry *one;
     struct str version;
@@ -103,14 +126,15 @@ static void answer_poll(struct api_call *c, struct envoy *e, enum xds_type type,
     map_init(&chosen);
     secret_init(&out, LIMIT_APPLY_BYTES);
     is_wildcard = choose(&e->rollout.offers[type], type, names, &chosen);
-    version = write_response(&c->arena, type, &chosen, &out.buf);
-    report.has_it = has && str_eq(has->text, version);
+    version = write_response(&c->arena, type, &chosen, p->stamp, &out.buf);
+    report.has_it = str_eq(p->version, version);
     if (is_wildcard)
         envoy_note_poll(e, type, STR_NONE, &report);
     for (size_t i = 0; !xds_type_has_wildcard(type) && (one = map_each(&chosen, &i));)
         envoy_note_poll(e, type, one->key, &report);
     /* a listener that drains goes on asking for what is gone */
-    if (report.has_it || (report.has_any && chosen.count == 0 && !xds_type_has_wildcard(type)))
+    if ((report.has_it && !p->needs_stamp) ||
+        (report.has_any && chosen.count == 0 && !xds_type_has_wildcard(type)))
         serve_answer(c->r, 304, NULL, STR_NONE);
     else
         reply_json(c->r, 200, &out.buf);
@@ -124,6 +148,7 @@ void api_discovery(struct api_call *c)
     struct envoy *e = NULL;
     enum xds_type type = 0;
     struct node *request;
+    struct poll p;
     struct err err;
     size_t at;
 
@@ -137,10 +162,14 @@ void api_discovery(struct api_call *c)
                        node_text(request, "node.metadata." XDS_METADATA), source, POLL_LEASE_MS,
                        &err);
     }
-    if (!e)
+    if (!e) {
         reply_err(c->r, &err);
-    else if (!envoy_defer_poll(e, c->r, api_dispatch))
-        answer_poll(c, e, type, request);
+        return;
+    }
+    p = (struct poll){.type = type, .request = request};
+    read_version(e, &p);
+    if (!envoy_defer_poll(e, c->r, api_dispatch))
+        answer_poll(c, e, &p);
 }
 
 /* ---- files ---- */
@@ -149,7 +178,7 @@ static void write_file(struct arena *a, enum xds_type type, struct str name,
                        const struct map *resources, struct json_writer *w)
 {
     json_key(w, envoy_file_name(a, type, name));
-    (void)write_response(a, type, resources, json_slot(w, NULL));
+    (void)write_response(a, type, resources, STR_NONE, json_slot(w, NULL));
 }
 
 /* Those resources of one type that are idle filters, or all others. */
@@ -185,18 +214,22 @@ static struct envoy *read_export(struct api_call *c, bool *can_renew, struct err
 {
     struct envoy_source source = {.api = ENVOY_FILES};
     struct node *request;
+    struct envoy *e;
 
     if (json_read(c->r->body, &c->arena, &request, err))
         return NULL;
     *can_renew = node_is_true(request, "canRenew");
     source.directory = node_text(request, "directory");
-    if (str_starts(source.directory, STR("/")) && source.directory.n <= DIRECTORY_BYTES)
-        return envoy_poll(c->api->envoys, c->caller.host_id, c->r, node_text(request, "metadata"),
-                          source, EXPORT_LEASE_MS, err);
-
-    (void)err_set(err, ERR_INVALID, "directory must be an absolute path of at most %u bytes",
-                  DIRECTORY_BYTES);
-    return NULL;
+    if (!str_starts(source.directory, STR("/")) || source.directory.n > DIRECTORY_BYTES) {
+        (void)err_set(err, ERR_INVALID, "directory must be an absolute path of at most %u bytes",
+                      DIRECTORY_BYTES);
+        return NULL;
+    }
+    e = envoy_poll(c->api->envoys, c->caller.host_id, c->r, node_text(request, "metadata"), source,
+                   EXPORT_LEASE_MS, err);
+    if (e) /* all files are written anyway */
+        (void)envoy_take_stamp(e, XDS_STAMPED, node_text(request, "stamp"));
+    return e;
 }
 
 void api_export_xds(struct api_call *c)
@@ -223,6 +256,9 @@ void api_export_xds(struct api_call *c)
     envoy_update(e);
     w = api_begin(c);
     json_flag(w, "renew", can_renew && envoy_needs_renewal(e));
+    json_object(w, "stamp"); /* a file of its own, so that Envoy's do not change with it */
+    json_str(w, "version_info", hold_stamp(c->server));
+    json_end(w);
     for (size_t i = 0; i < COUNT(order); i++)
         write_files(&c->arena, e, order[i], w);
     api_end(c, 200);

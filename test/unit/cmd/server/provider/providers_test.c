@@ -301,6 +301,10 @@ TEST(a_token_that_is_wrong_in_one_respect_admits_nobody)
         .exp = text(&s, "\"exp\":%lld,\"nbf\":%lld,", in_seconds(&s, 300), in_seconds(&s, 50)),
         .claims = claims};
     CHECK_INT(join(&s, token(&s, right)).status, 200);
+    s.m.state.holds_rules = true; /* the document may be outdated */
+    CHECK_INT(log_in(&s, token(&s, right), "").status, 503);
+    CHECK_INT(join(&s, token(&s, right)).status, 503);
+    s.m.state.holds_rules = false;
     CHECK_INT(log_in(&s, token(&s, right), "").status, 201);
     key_free(other);
     site_close(&s);
