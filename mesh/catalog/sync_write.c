@@ -348,6 +348,7 @@ void sync_write_claim(const struct local_service *s, const struct promotion *p, 
         json_flag(json, "justPromoted", p->is_recent);
     }
     json_flag(json, "refusing", s->is_refusing);
+    json_flag(json, "ownTls", s->connects || s->has_workload_api);
     write_addresses(json, s->other_addresses, s->other_address_count);
     json_end(json);
 }

@@ -959,8 +959,11 @@ POST /v1/agent/xds:
     directory: string. The absolute path from which Envoy reads the files.
     metadata?: string. As in the node of its bootstrap file.
     canRenew?: boolean
+    stamp?: string. The `version_info` in the file `stamp` of the last export.
   200:
     renew?: boolean
+    stamp?:
+      version_info: string. It identifies the server's revision.
     (others): DiscoveryResponse. By the name of the file.
 POST /v3/discovery:listeners: &discovery
   body: DiscoveryRequest

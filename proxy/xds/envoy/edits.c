@@ -70,7 +70,7 @@ static struct msg add_edit(struct msg m, const char *list)
 
 /* ---- redirects ---- */
 
-/* An outbound listener is drained when it gets the script, so it does without where it can. */
+/* The script costs every call of a listener, so an outbound one does without where it can. */
 bool envoy_edits_location(const struct listener *l, const struct route *r)
 {
     const struct route_redirect *to = &r->redirect;

@@ -17,15 +17,12 @@
 
 static void add_filters(struct translator *t, struct msg m, const struct listener *l)
 {
-    const bool has_script = l->kind != LISTENER_OUTBOUND || (t->edits & ENVOY_EDITS_LOCATION);
-
     t->readings = msg_new(m.arena);
     t->table_filters = msg_new(m.arena);
     t->refusing = msg_new(m.arena);
     t->has_refused_table =
         t->in->refused_routes && map_get(t->in->refused_routes, envoy_table_name(m.arena, l));
-    if (has_script)
-        (void)envoy_table_filter(m, STR(SCREEN_FILTER), MSG_LUA, false);
+    (void)envoy_table_filter(m, STR(SCREEN_FILTER), MSG_LUA, false);
     envoy_trailers(t, m, l);
     envoy_address_policies(t, m, l);
     envoy_extensions(t, m, l, BIT(EXTENSION_FIRST), false);
@@ -44,8 +41,7 @@ static void add_filters(struct translator *t, struct msg m, const struct listene
     envoy_limits(t, m, l);
     msg_bool(msg_extension(m, "http_filters[]", "envoy.filters.http.router", MSG_ROUTER),
              "suppress_envoy_headers", t->rules->headers.no_envoy);
-    if (has_script)
-        envoy_screen(t, envoy_table_entry(t, STR(SCREEN_FILTER), MSG_LUA_PER_ROUTE), l);
+    envoy_screen(t, STR(SCREEN_FILTER), l);
 }
 
 static void add_client_cert(struct msg m, enum client_cert_rule rule, unsigned parts)

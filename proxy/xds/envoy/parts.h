@@ -172,8 +172,8 @@ struct str envoy_table_name(struct arena *a, const struct listener *l);
 void envoy_routes(struct translator *t, struct msg manager, const struct listener *l);
 /* Have screen.c set this key of our metadata, and return the key. */
 struct str envoy_reading(struct translator *t, struct str key);
-/* Fill a LuaPerRoute, after all filters that call envoy_reading. */
-void envoy_screen(struct translator *t, struct msg m, const struct listener *l);
+/* Give the Lua filter of that name its script, after all filters that call envoy_reading. */
+void envoy_screen(struct translator *t, struct str filter, const struct listener *l);
 void envoy_trailers(struct translator *t, struct msg manager, const struct listener *l);
 void envoy_limits(struct translator *t, struct msg manager, const struct listener *l);
 void envoy_tokens(struct translator *t, struct msg manager, const struct listener *l);

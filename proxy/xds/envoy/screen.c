@@ -7,7 +7,7 @@
  * (proxy/auth/variants.h) in dynamic metadata, for authorization.c and limits.c. Envoy passes a
  * request on if a script fails, so this one answers with 500 then.
  *
- * The script also has the functions of edits.c. An outbound listener has only those. */
+ * The script also has the functions of edits.c. An outbound listener has little else. */
 #include "proxy/xds/envoy/parts.h"
 
 #include <ctype.h>
@@ -442,14 +442,42 @@ static void add_screen(struct translator *t, struct buf *code, const struct list
     buf_printf(code, "%s%s%s%s", paths_code, addresses_code, headers_code, main_code);
 }
 
-void envoy_screen(struct translator *t, struct msg m, const struct listener *l)
+static const char spellings_code[] =
+    "function envoy_on_request(h)\n"
+    "  local headers, forged = h:headers(), {}\n"
+    "  for name in pairs(headers) do\n"
+    "    local plain = name:gsub('[_.]', '-')\n"
+    "    if plain ~= name and edited[plain] then forged[#forged + 1] = name end\n"
+    "  end\n"
+    "  for _, name in ipairs(forged) do headers:remove(name) end\n"
+    "end\n";
+
+/* For callers, the script only removes the other spellings of the headers that routes replace. */
+static void add_caller_screen(struct buf *code, const struct listener *l)
+{
+    struct buf edited;
+
+    buf_init(&edited, SIZE_MAX / 2);
+    add_all_edited(&edited, l);
+    if (str_has(buf_str(&edited), '-')) { /* an edited header has other spellings */
+        buf_add(code, buf_str(&edited));
+        buf_adds(code, spellings_code);
+    }
+    buf_done(&edited);
+}
+
+void envoy_screen(struct translator *t, struct str filter, const struct listener *l)
 {
     struct buf code;
 
     buf_init(&code, SIZE_MAX / 2); /* the size of the documents bounds it */
     envoy_edits_code(t, &code);
-    if (l->kind != LISTENER_OUTBOUND)
+    if (l->kind == LISTENER_OUTBOUND)
+        add_caller_screen(&code, l);
+    else
         add_screen(t, &code, l);
-    msg_text(m, "source_code.inline_string", arena_str(m.arena, buf_str(&code)));
+    if (code.n > 0)
+        msg_text(envoy_table_entry(t, filter, MSG_LUA_PER_ROUTE), "source_code.inline_string",
+                 arena_str(&t->arena, buf_str(&code)));
     buf_done(&code);
 }
