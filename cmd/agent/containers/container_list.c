@@ -65,6 +65,7 @@ static int parse_container(const struct node *n, struct container *c, struct err
     c->is_internal = node_is_true(n, "internal");
     c->has_no_icc = node_is_true(n, "noIcc");
     c->has_host_network = node_is_true(n, "hostNetwork");
+    c->network_of = node_text(n, "networkOf");
     c->labels = labels && labels->kind == NODE_MAP ? labels : NULL;
     c->host_port = str_uint(node_text(n, "hostPort"), 1, UINT16_MAX, &port) ? (uint16_t)port : 0;
     if (!identity_label_ok(c->id))
@@ -172,6 +173,7 @@ void container_write(const struct container *c, struct json_writer *w)
     json_flag(w, "internal", c->is_internal);
     json_flag(w, "noIcc", c->has_no_icc);
     json_flag(w, "hostNetwork", c->has_host_network);
+    json_str_if(w, "networkOf", c->network_of);
     json_array(w, "addresses");
     for (size_t i = 0; i < c->address_count; i++)
         json_cstr(w, NULL, addr_format_ip(&c->addresses[i], text));

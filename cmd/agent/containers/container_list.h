@@ -5,7 +5,8 @@
  * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it,
  * and "refusal" if its labels must not be used; with "imageLabels", they are known to be those of
  * its image. It has "internal" if all its networks are, and "noIcc" if the containers of its
- * first network may not call each other. It has "hostNetwork" if it is in the network of the host.
+ * first network may not call each other. It has "hostNetwork" if it is in the network of the host,
+ * and "networkOf" with the id of a container whose network it shares.
  * "unlisted" has the ids of containers that run while their runtime is down, if there are any.
  * "rootless" describes the containers of other users, if there are any. The agent adds "hostPort"
  * when it saves a list.
@@ -42,7 +43,8 @@ struct container_binding {
 
 struct container {
     struct str id, name, unready, refusal;
-    struct str image; /* its id; only the watcher knows it */
+    struct str image;      /* its id; only the watcher knows it */
+    struct str network_of; /* the id of the container whose network it shares, or empty */
     struct addr addresses[CONTAINER_ADDRESSES_MAX];
     size_t address_count;
     struct container_binding *bindings;

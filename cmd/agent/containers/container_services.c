@@ -30,6 +30,8 @@
 struct refusal {
     struct str why; /* empty: this host makes no services of labels */
     struct mislabelled guess;
+    struct str id;
+    const struct refusal *next; /* of another container that shares the same network */
 };
 
 struct container_services {
@@ -42,6 +44,7 @@ struct container_services {
     size_t file_count;          /* of the services in `local` that files have declared */
     struct arena arena, former; /* of what is in `local`, and of what was before */
     struct map refusals;        /* id -> struct refusal *, in `arena` */
+    struct map sharers;         /* id -> the first refusal of those that share its network */
     struct vacancy *vacancies;
     struct addr *known; /* of the last plan */
     bool holds_calls;
@@ -120,15 +123,21 @@ static bool matters(const struct container_services *c, const struct container *
 static void describe(const struct container_services *c, struct buf *out)
 {
     struct json_writer w = json_writer(out);
+    struct map shared = {0};
 
+    for (size_t i = 0; i < c->list.count; i++) {
+        if (c->list.items[i].labels && c->list.items[i].network_of.n > 0)
+            map_put(&shared, c->list.items[i].network_of, &shared);
+    }
     json_object(&w, NULL);
     json_array(&w, "containers");
     for (size_t i = 0; i < c->list.count; i++) {
-        if (matters(c, &c->list.items[i]))
+        if (matters(c, &c->list.items[i]) || map_get(&shared, c->list.items[i].id))
             container_write(&c->list.items[i], &w);
     }
     json_end(&w);
     json_end(&w);
+    map_done(&shared);
 }
 
 /* ---- ports ---- */
@@ -284,11 +293,14 @@ static void refuse(struct container_services *c, struct container *x, const char
 
     x->host_port = 0;
     r->why = arena_str(&c->arena, str_from(why));
-    if (x->refusal.n == 0 && (x->address_count > 0 || x->has_host_network)) {
+    r->id = arena_str(&c->arena, x->id);
+    if (x->refusal.n == 0 && (x->address_count > 0 || x->has_host_network || x->network_of.n > 0)) {
         r->guess = mislabelled_read(x, c->agent->settings.container_services, &c->arena);
         ask_for_rules(c, x, &r->guess);
     }
     map_put(&c->refusals, x->id, r);
+    if (x->network_of.n > 0)
+        r->next = map_put(&c->sharers, x->network_of, r);
 }
 
 static void save(struct container_services *c)
@@ -313,6 +325,8 @@ static void fill(struct container_services *c)
     arena_init(&c->arena);
     map_done(&c->refusals);
     map_init(&c->refusals);
+    map_done(&c->sharers);
+    map_init(&c->sharers);
     local->service_count = c->file_count;
     for (size_t i = 0; i < c->file_count; i++) {
         if (caller_has_container_names(local->container_keys[i]))
@@ -417,6 +431,7 @@ void container_services_free(struct container_services *c)
     arena_done(&c->arena);
     arena_done(&c->former);
     map_done(&c->refusals);
+    map_done(&c->sharers);
     mem_free(c);
 }
 
@@ -600,19 +615,18 @@ static uint16_t unjudged_port(const struct container_services *c, const struct c
     return named.port;
 }
 
-static bool would_be_guarded(const struct container_services *c, const struct container *x,
-                             const struct mislabelled *m)
+static bool would_be_guarded(const struct container_services *c, const struct refusal *r)
 {
     const struct agent_state *a = c->agent;
 
     for (size_t i = c->file_count; i < a->local.file_service_count; i++) {
         const struct local_service *s = &a->local.services[i];
 
-        if (str_eq(s->instance, x->id) && !agent_is_refused(a, s) &&
+        if (str_eq(s->instance, r->id) && !agent_is_refused(a, s) &&
             coverage_status(a->coverage, s) != COVERAGE_KNOWN)
             return true;
     }
-    return a->snapshot && mislabelled_is_guarded(m, &a->catalog);
+    return a->snapshot && mislabelled_is_guarded(&r->guess, &a->catalog);
 }
 
 /* A label does not close a port that agent.ini excludes, or that the agent or a service has. */
@@ -634,29 +648,47 @@ static bool has_service_at(const struct container_services *c, const struct cont
 {
     if (x->has_host_network)
         return is_host_port_in_use(c, port);
-    for (size_t i = 0; i < c->file_count; i++) {
+    for (size_t i = 0; i < c->agent->local.file_service_count; i++) {
         if (place_in(x, &c->agent->local.services[i]).port == port)
             return true;
     }
     return false;
 }
 
+/* Return the container that has the addresses at which `x` listens. */
+static const struct container *owner_of_network(const struct container_services *c,
+                                                const struct container *x)
+{
+    for (size_t i = 0; x->network_of.n > 0 && i < c->list.count; i++) {
+        if (str_eq(c->list.items[i].id, x->network_of))
+            return &c->list.items[i];
+    }
+    return x;
+}
+
+static void close_guessed(const struct container_services *c, const struct refusal *r,
+                          struct mislabelled *closed)
+{
+    if (!r || r->guess.port_count == 0 || !would_be_guarded(c, r))
+        return;
+    for (size_t i = 0; i < r->guess.port_count; i++)
+        mislabelled_add_port(closed, r->guess.ports[i]);
+}
+
 size_t container_services_closed_ports(const struct container_services *c,
                                        const struct container *x,
                                        uint16_t out[MISLABELLED_PORTS_MAX])
 {
-    const struct refusal *r = map_get(&c->refusals, x->id);
-    const uint16_t unjudged = unjudged_port(c, x);
-    const uint16_t *ports = &unjudged;
-    size_t count = unjudged != 0, kept = 0;
+    struct mislabelled closed = {0};
+    size_t kept = 0;
 
-    if (r && r->guess.port_count > 0 && would_be_guarded(c, x, &r->guess)) {
-        ports = r->guess.ports;
-        count = r->guess.port_count;
-    }
-    for (size_t i = 0; i < count; i++) {
-        if (!has_service_at(c, x, ports[i]))
-            NEXT_SLOT(out, kept, MISLABELLED_PORTS_MAX) = ports[i];
+    mislabelled_add_port(&closed, unjudged_port(c, x));
+    close_guessed(c, map_get(&c->refusals, x->id), &closed);
+    for (const struct refusal *r = map_get(&c->sharers, x->id); r; r = r->next)
+        close_guessed(c, r, &closed);
+    for (size_t i = 0; i < closed.port_count; i++) {
+        if (!has_service_at(c, owner_of_network(c, x), closed.ports[i]))
+            NEXT_SLOT(out, kept, MISLABELLED_PORTS_MAX) = closed.ports[i];
     }
     return kept;
 }
@@ -715,7 +747,7 @@ static void report_refusal(const struct container_services *c, const struct cont
     problems_add(p, PROBLEM_CONTAINER_REFUSED, "container %.*s is not a service%.*s: %.*s%s",
                  STR_ARG(x->name), STR_ARG(buf_str(&closed)),
                  STR_ARG(r->why.n ? r->why : STR(IDLE_LABELS_REMEDY)),
-                 count > 0 && r->why.n > 0 && x->refusal.n == 0 && !x->has_host_network
+                 count > 0 && r->why.n > 0 && x->refusal.n == 0 && x->address_count > 0
                      ? "; create the container again with correct labels"
                      : "");
     buf_done(&closed);

@@ -106,7 +106,7 @@ static struct labels read_labels(const struct container *x, struct str name, str
     return l;
 }
 
-static void add_port(struct mislabelled *m, uint16_t port)
+void mislabelled_add_port(struct mislabelled *m, uint16_t port)
 {
     for (size_t i = 0; i < m->port_count; i++) {
         if (m->ports[i] == port)
@@ -127,9 +127,9 @@ struct mislabelled mislabelled_read(const struct container *x, struct str allowe
     /* A correct name without a port stands for a container that only calls. */
     if (label && !str_has(label->text, ':') && str_eq(s.name, written.name))
         return m;
-    add_port(&m, s.port);
+    mislabelled_add_port(&m, s.port);
     for (size_t i = 0; i < x->binding_count; i++)
-        add_port(&m, x->bindings[i].port);
+        mislabelled_add_port(&m, x->bindings[i].port);
     return m;
 }
 

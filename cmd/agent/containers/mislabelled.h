@@ -26,6 +26,8 @@ struct mislabelled {
 
 /* `allowed` is the value of container_services. */
 struct mislabelled mislabelled_read(const struct container *x, struct str allowed, struct arena *a);
+/* Add a port, unless it is 0, listed, or beyond the limit. */
+void mislabelled_add_port(struct mislabelled *m, uint16_t port);
 /* Append the section of services.d that has the server send the policies of `meant`. */
 void mislabelled_write_section(const struct mislabelled *m, const struct container *x,
                                struct buf *out);

@@ -3,6 +3,8 @@
 #include <stdio.h>
 
 #include "mesh/base/array.h"
+#include "mesh/catalog/selectors.h"
+#include "mesh/expr/url.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
@@ -56,37 +58,85 @@ static void add_default_endpoint(const struct agent_state *a, const struct liste
 
 /* ---- sites ---- */
 
-/* The sites that have a policy of `weft publish`, and the hosts that any policy names. */
+/* The sites that have a policy of `weft publish`, and the hosts and wildcards that the other
+ * policies of this host's gateways name. */
 struct restricted {
     struct map sites, hosts;
+    struct arena arena;
 };
 
-static void note_policy(const struct object *o, struct restricted *r)
+static bool is_for_gateway(const struct agent_state *a, const struct object *policy)
+{
+    bool is = false;
+
+    for (size_t i = 0; i < a->self.service_count && !is; i++)
+        is = a->self.services[i].is_gateway &&
+             selectors_may_guard(&a->catalog, policy, &a->self.services[i]);
+    return is;
+}
+
+static void note_hosts(struct restricted *r, const struct str *hosts, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        map_put(&r->hosts, arena_lower(&r->arena, url_host_of(hosts[i])), r);
+}
+
+static bool is_for_all_sites(const struct authz_operation *o)
+{
+    bool is = o->ports_count == 0;
+
+    for (size_t i = 0; i < o->ports_count && !is; i++)
+        is = str_has_word(STR("80 443"), o->ports[i]);
+    return is && o->hosts_count == 0 && o->not_hosts_count == 0;
+}
+
+static void note_rule(const struct authz_rule *rule, struct restricted *r)
+{
+    const struct authz_condition *names = site_server_names(rule);
+    bool is_for_all = rule->to_count == 0;
+
+    for (size_t i = 0; i < rule->to_count; i++) {
+        const struct authz_operation *o = &rule->to[i].operation;
+
+        note_hosts(r, o->hosts, o->hosts_count);
+        is_for_all |= is_for_all_sites(o);
+    }
+    if (is_for_all && names)
+        note_hosts(r, names->values, names->values_count);
+    else if (is_for_all)
+        map_put(&r->hosts, STR("*"), r);
+}
+
+static void note_policy(const struct agent_state *a, const struct object *o, struct restricted *r)
 {
     const struct authorization_policy *p = o->spec;
     const struct str site = labels_get(&o->meta.labels, STR(SITE_LABEL));
 
-    if (site.n > 0)
+    if (site.n > 0) {
         map_put(&r->sites, site, r);
-    if (p->action == AUTHZ_AUDIT || authorization_is_dry_run(o))
-        return;
-    for (size_t i = 0; i < p->rules_count; i++) {
-        for (size_t k = 0; k < p->rules[i].to_count; k++) {
-            const struct authz_operation *to = &p->rules[i].to[k].operation;
-
-            for (size_t n = 0; n < to->hosts_count; n++)
-                map_put(&r->hosts, to->hosts[n], r);
-        }
+    } else if (is_for_gateway(a, o)) {
+        for (size_t i = 0; i < p->rules_count; i++)
+            note_rule(&p->rules[i], r);
     }
 }
 
-static bool is_restricted(const struct object *routes, const struct restricted *r)
+static bool is_named(struct restricted *r, struct str host)
+{
+    struct str label;
+    bool is = map_get(&r->hosts, host) || map_get(&r->hosts, STR("*"));
+
+    while (!is && str_cut(&host, '.', &label))
+        is = map_get(&r->hosts, arena_printf(&r->arena, "*.%.*s", STR_ARG(host)));
+    return is;
+}
+
+static bool is_restricted(const struct object *routes, struct restricted *r)
 {
     const struct virtual_service *vs = routes->spec;
     bool is = map_get(&r->sites, labels_get(&routes->meta.labels, STR(SITE_LABEL)));
 
-    for (size_t i = 0; i < vs->hosts_count && !is; i++)
-        is = map_get(&r->hosts, vs->hosts[i]);
+    for (size_t i = 0; r->hosts.count > 0 && i < vs->hosts_count && !is; i++)
+        is = is_named(r, vs->hosts[i]);
     return is;
 }
 
@@ -99,8 +149,9 @@ static void add_destinations(const struct virtual_service *vs, struct map *hosts
 }
 
 /* Collect the destinations of the sites that have a restriction. */
-static void find_restricted_backends(const struct catalog *c, struct map *hosts)
+static void find_restricted_backends(const struct agent_state *a, struct map *hosts)
 {
+    const struct catalog *c = &a->catalog;
     struct restricted r = {0};
     bool has_site = false;
 
@@ -108,7 +159,7 @@ static void find_restricted_backends(const struct catalog *c, struct map *hosts)
         has_site = site_virtual_service(c->objects[i]);
     for (size_t i = 0; has_site && i < c->object_count; i++) {
         if (c->objects[i]->meta.kind->id == KIND_AUTHORIZATION_POLICY)
-            note_policy(c->objects[i], &r);
+            note_policy(a, c->objects[i], &r);
     }
     for (size_t i = 0; has_site && i < c->object_count; i++) {
         if (site_virtual_service(c->objects[i]) && is_restricted(c->objects[i], &r))
@@ -116,13 +167,14 @@ static void find_restricted_backends(const struct catalog *c, struct map *hosts)
     }
     map_done(&r.sites);
     map_done(&r.hosts);
+    arena_done(&r.arena);
 }
 
 static void add_site_backends(const struct agent_state *a, struct backend_ports *out)
 {
     struct map hosts = {0};
 
-    find_restricted_backends(&a->catalog, &hosts);
+    find_restricted_backends(a, &hosts);
     for (size_t i = 0; hosts.count > 0 && i < a->snapshot->cluster_count; i++) {
         const struct cluster *c = a->snapshot->clusters[i];
         const struct addr *to;

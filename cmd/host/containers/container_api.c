@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/map.h"
 #include "mesh/format/json.h"
 #include "mesh/schema/model.h"
 
@@ -123,6 +124,41 @@ static int compare_ids(const void *a, const void *b)
     return str_cmp(left->id, right->id);
 }
 
+/* Replace the id or name after "container:" by the id of a listed container. */
+static void find_networks(struct container_list *l)
+{
+    struct map by_name = {0};
+
+    for (size_t i = 0; i < l->count; i++) {
+        if (l->items[i].name.n > 0)
+            map_put(&by_name, l->items[i].name, &l->items[i]);
+    }
+    for (size_t i = 0; i < l->count; i++) {
+        struct container *c = &l->items[i];
+        const struct container key = {.id = str_sub(c->network_of, 0, CONTAINER_ID_BYTES)};
+        const struct container *owner;
+
+        if (c->network_of.n == 0)
+            continue;
+        owner = bsearch(&key, l->items, l->count, sizeof(key), compare_ids);
+        owner = owner ? owner : map_get(&by_name, c->network_of);
+        c->has_host_network |= owner && owner->has_host_network;
+        c->network_of =
+            owner && !c->has_host_network && c->address_count == 0 ? owner->id : STR_NONE;
+    }
+    map_done(&by_name);
+}
+
+static void read_network(const struct node *n, struct container *c)
+{
+    const struct str mode = node_text(n, "HostConfig.NetworkMode"), shared = STR("container:");
+
+    c->has_host_network =
+        str_eq(mode, STR("host")) || node_path(n, "NetworkSettings.Networks.host");
+    if (str_starts(mode, shared))
+        c->network_of = str_sub(mode, shared.n, mode.n);
+}
+
 static int read_body(struct str answer, struct arena *a, struct node **out, struct err *err)
 {
     size_t end;
@@ -155,12 +191,12 @@ static int parse_answer(struct str answer, struct container_list *l, struct err 
         c->image = node_text(n, "ImageID");
         c->unready = why_unready(n);
         c->labels = read_labels(n, &l->arena);
-        c->has_host_network = str_eq(node_text(n, "HostConfig.NetworkMode"), STR("host")) ||
-                              node_path(n, "NetworkSettings.Networks.host");
+        read_network(n, c);
         read_addresses(n, c);
         read_bindings(n, &l->arena, c);
     }
     qsort(l->items, l->count, sizeof(*l->items), compare_ids);
+    find_networks(l);
     return 0;
 }
 

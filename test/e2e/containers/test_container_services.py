@@ -663,6 +663,7 @@ def test_a_label_that_cannot_be_used_is_reported(m, flags, words):
     [
         ("--label weft.services=lax/api:8080 -p 8089:8080", 8089),
         ("--label weft.service=lax/api:8080 --network host", 8080),
+        ("--label weft.service=lax/api:8080 --network container:holder", 8089),
     ],
 )
 def test_a_mislabelled_container_is_closed_while_its_service_would_be_guarded(m, flags, port):
@@ -670,7 +671,9 @@ def test_a_mislabelled_container_is_closed_while_its_service_would_be_guarded(m,
         return m["stranger"].http(f"http://{box.ip4}:{port}/", timeout=1).status == 200
 
     box = m["box"]
-    box.launch("docker", "typo", flags)
+    if "holder" in flags:
+        box.must("docker run -d --name holder -p 8089:8080 box sleep 9999")
+    box.must(f"docker run -d --name typo {flags} box serve")
     wait_until("it is reported", lambda: "typo is not a service: " in str(box.container_problems()))
     wait_until("it is open", is_open)
     m.apply(lax("AuthorizationPolicy", {}))
@@ -679,7 +682,7 @@ def test_a_mislabelled_container_is_closed_while_its_service_would_be_guarded(m,
     assert not is_open()
     m.delete("authorizationpolicies", "api", "lax")
     wait_until("it is open again", is_open)
-    box.must("docker rm -f typo")
+    box.must("docker rm -f typo" + " holder" * ("holder" in flags))
     wait_until("the problem ends", lambda: "container-refused" not in box.container_problems())
 
 

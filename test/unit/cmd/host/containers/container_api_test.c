@@ -109,3 +109,37 @@ TEST(a_container_has_its_name_health_and_link_local_address_until_it_dies)
     CHECK_INT(list.count, 0);
     container_list_done(&list);
 }
+
+#define IN_NETWORK(id, mode)                                                                       \
+    "{\"Id\":\"" id "00000000000ff\",\"Names\":[\"/n" id "\"],\"State\":\"running\","              \
+    "\"HostConfig\":{\"NetworkMode\":\"" mode "\"}}"
+
+TEST(a_shared_network_is_found_by_the_id_or_the_name_of_its_container)
+{
+    static const struct {
+        const char *text, *network_of;
+        bool has_host_network;
+    } rows[] = {
+        {IN_NETWORK("a", "bridge"), "", false},
+        {IN_NETWORK("b", "host"), "", true},
+        {IN_NETWORK("c", "container:a00000000000ff"), "a00000000000", false},
+        {IN_NETWORK("d", "container:na"), "a00000000000", false},
+        {IN_NETWORK("e", "container:nb"), "", true},
+        {IN_NETWORK("f", "container:gone"), "", false},
+    };
+    struct container_list list;
+    struct buf answer;
+    struct err err;
+
+    buf_init(&answer, 4096);
+    for (size_t i = 0; i < COUNT(rows); i++)
+        buf_printf(&answer, "%s%s", i ? "," : "HTTP/1.0 200 OK\r\n\r\n[", rows[i].text);
+    buf_addc(&answer, ']');
+    CHECK_INT(container_api_parse_list(buf_str(&answer), &list, &err), 0);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        CHECK(str_eq(list.items[i].network_of, str_from(rows[i].network_of)));
+        CHECK_INT(list.items[i].has_host_network, rows[i].has_host_network);
+    }
+    buf_done(&answer);
+    container_list_done(&list);
+}
