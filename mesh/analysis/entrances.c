@@ -247,17 +247,31 @@ static bool has_moved(const struct moved_route *r)
     return b != NULL;
 }
 
-const struct moved_route *entrances_list_moved(struct world *w, const struct derivation *before,
-                                               bool wants_new)
+static bool trusts_proxies(struct world *w)
 {
     const struct object *mesh =
         world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
+
+    return mesh_config_trusts_proxies(mesh ? mesh->spec : NULL);
+}
+
+const struct moved_route *entrances_list(struct world *w, const struct object_list *rules)
+{
+    struct listing x = {
+        .w = w, .derivation = w->index->derivation, .trusts_proxies = trusts_proxies(w)};
+
+    list_state(&x, rules, false);
+    map_done(&x.by_label);
+    return x.routes;
+}
+
+const struct moved_route *entrances_list_moved(struct world *w, const struct derivation *before,
+                                               bool wants_new)
+{
     const struct object_list concerned = find_concerned(w);
     const bool wants_derived = before != w->index->derivation;
-    struct listing x = {.w = w,
-                        .derivation = before,
-                        .is_before = true,
-                        .trusts_proxies = mesh_config_trusts_proxies(mesh ? mesh->spec : NULL)};
+    struct listing x = {
+        .w = w, .derivation = before, .is_before = true, .trusts_proxies = trusts_proxies(w)};
     struct moved_route *moved = NULL;
 
     list_state(&x, &concerned, wants_derived);

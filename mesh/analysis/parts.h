@@ -165,7 +165,7 @@ void unsafe_find_exposed(struct world *w, struct findings *f);
 /* A member that is empty or NULL matches every workload. */
 struct workload_query {
     unsigned roles;
-    struct str ns, name, account;
+    struct str ns, name, account, host;
     const struct labels *labels;
 };
 

@@ -4,6 +4,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/service_entry.h"
+#include "mesh/kinds/site.h"
 #include "mesh/snapshot/snapshot.h"
 
 struct search {
@@ -186,6 +187,57 @@ static struct search search_workloads(struct world *w, const struct backend_quer
 const struct open_backend *site_backends_find_open(struct world *w, const struct backend_query *q)
 {
     return search_workloads(w, q).first;
+}
+
+/* Return the port of a site's own ServiceEntry for localhost, or 0. */
+static uint32_t local_port_of(const struct known_service *s)
+{
+    const struct object *o = s->documents.count == 1 ? s->documents.items[0] : NULL;
+    const struct service_entry *e = o && o->meta.kind->id == KIND_SERVICE_ENTRY ? o->spec : NULL;
+    struct addr ip;
+
+    return e && e->endpoints_count > 0 && e->ports_count > 0 &&
+                   addr_parse_ip(e->endpoints[0].address, &ip) && addr_is_loopback(&ip)
+               ? e->ports[0].number
+               : 0;
+}
+
+static void examine_host(struct search *x, struct str host, uint32_t port)
+{
+    struct selection all =
+        workloads_select(x->w, (struct workload_query){.roles = ROLE_OF_SERVICE, .host = host});
+
+    for (const struct known_workload *k; (k = selection_next(&all));) {
+        const struct str app = labels_get(&k->labels, STR("app"));
+
+        for (size_t i = 0; i < k->port_count; i++) {
+            struct labels selector;
+
+            if (k->ports[i].target_port != port)
+                continue;
+            selector = app_selector(x->w, app.n ? app : k->name);
+            examine_port(x, k, &selector, k->ports[i].target_port);
+        }
+    }
+}
+
+const struct open_backend *site_backends_find_local(struct world *w, const struct backend_query *q,
+                                                    const struct object *gateway)
+{
+    struct search x = {w, q, service_of(w, q), NULL, NULL};
+    const uint32_t port = world_is_partial(w) ? 0 : local_port_of(&x.service);
+    const struct gateway *g = gateway->spec;
+    struct selection all;
+
+    if (port == 0)
+        return NULL;
+    all = workloads_select(
+        w, (struct workload_query){.roles = ROLE_OF_GATEWAY, .labels = &g->selector});
+    for (const struct known_workload *k; (k = selection_next(&all));) {
+        if (k->host.n > 0 && gateway_reaches(gateway, k->ns))
+            examine_host(&x, k->host, port);
+    }
+    return x.first;
 }
 
 const struct open_host *site_backends_list_hosts(struct world *w, const struct backend_query *q)

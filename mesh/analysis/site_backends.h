@@ -38,6 +38,10 @@ struct backend_query {
 
 /* Return the first of a list, or NULL. */
 const struct open_backend *site_backends_find_open(struct world *w, const struct backend_query *q);
+/* The same for a backend at localhost. The agent of a gateway closes its port, unless a service of
+ * that host has it. */
+const struct open_backend *site_backends_find_local(struct world *w, const struct backend_query *q,
+                                                    const struct object *gateway);
 /* Return the hosts of all its workloads, whether open or closed. A host may be repeated. */
 const struct open_host *site_backends_list_hosts(struct world *w, const struct backend_query *q);
 /* Do documents give the name to something that no agent stands before? */

@@ -5,7 +5,8 @@
  * change adds, or the change is refused. The same change may edit the policy, or delete it.
  *
  * A route that is new to a host is compared with the policies that name the host. So it makes no
- * difference whether a former route was deleted earlier, or still exists beside it. */
+ * difference whether a former route was deleted earlier, or still exists beside it. A policy that
+ * is new to a host is compared with its routes in the same way. */
 #include "mesh/analysis/entrances.h"
 
 #include "mesh/analysis/relations.h"
@@ -552,6 +553,7 @@ struct newcomer {
     struct arena *arena;
     const struct entrance *entrance;
     const struct object *policy;
+    bool is_policy_new; /* and the route is not */
     bool is_reported;
 };
 
@@ -652,6 +654,7 @@ static void check_newcomer_at(struct newcomer *n, struct str host)
     struct entrance e = *n->entrance;
     struct selection gateways;
     struct check at;
+    struct str route;
 
     e.host = host;
     gateways = workloads_select(w, (struct workload_query){.roles = ROLE_OF_GATEWAY});
@@ -661,12 +664,15 @@ static void check_newcomer_at(struct newcomer *n, struct str host)
         is_at_backend(w, n->policy, e.rules) || !leads_to_same(n, &e))
         return;
     n->is_reported = true;
-    at = cause_of(x, &e);
+    route =
+        n->is_policy_new ? object_label(&w->scratch, &x->route->route->meta) : STR("this route");
+    at = n->is_policy_new ? (struct check){&n->policy->meta, x->f} : cause_of(x, &e);
     UNSAFE(&at, FIND_SITE_LEAVES_POLICY, NULL,
-           "%.*s restricts %.*s, but not at the gateway or port (%u) of this route",
-           STR_ARG(object_label(&w->scratch, &n->policy->meta)), STR_ARG(host), e.port)
-        ->hint = STR("first apply a policy for that host there; one with the action AUDIT leaves "
-                     "it open");
+           "%.*s restricts %.*s, but not at the gateway or port (%u) of %.*s",
+           STR_ARG(object_label(&w->scratch, &n->policy->meta)), STR_ARG(host), e.port,
+           STR_ARG(route))
+        ->hint = STR("apply a policy for that host there together with this; one with the action "
+                     "AUDIT leaves it open");
 }
 
 static void check_below_wildcard(void *arg, enum attribute a, struct str value,
@@ -715,6 +721,103 @@ static void check_new_hosts(const struct review *x)
 
     while (e && world_may_search(x->w, LOOKUP_STEPS) && !check_newcomer(x, e))
         e = e->next;
+}
+
+/* ---- a policy that is new to a host ---- */
+
+struct new_policy {
+    struct newcomer newcomer;
+    struct review review;
+    const struct object *former; /* NULL if it refused nobody */
+    struct map seen;             /* hosts */
+};
+
+/* List the routes for the host, and for the wildcards that cover it. */
+static const struct moved_route *routes_of(struct world *w, struct str host)
+{
+    struct object_list rules = {0};
+    struct str rest = host, label;
+
+    for (bool is_last = false; !is_last;) {
+        const struct multimap_list list = multimap_get(&w->index->gateway_hosts, host);
+
+        for (size_t i = 0; i < list.count && world_may_search(w, LOOKUP_STEPS); i++)
+            object_list_add(&rules, &w->scratch, list.items[i]);
+        is_last = str_eq(host, STR("*"));
+        host = str_cut(&rest, '.', &label) ? arena_printf(&w->scratch, "*.%.*s", STR_ARG(rest))
+                                           : STR("*");
+    }
+    return rules.count > 1 ? entrances_list(w, &rules) : NULL;
+}
+
+static bool applies_to(struct world *w, const struct object *policy, const struct moved_route *r,
+                       struct str host)
+{
+    for (const struct entrance *e = r->after; e && world_may_search(w, 1); e = e->next) {
+        const struct entrance named = {e->gateway, e->rules, host, e->port, NULL};
+
+        if (match_host_covers(e->host, host) && is_at_gateway(w, policy, e) &&
+            judge_rules(w, policy, &named, BY_NAMES | BY_PORT).matching)
+            return true;
+    }
+    return false;
+}
+
+static void check_other_route(struct new_policy *p, const struct moved_route *r, struct str host)
+{
+    struct newcomer *n = &p->newcomer;
+    struct world *w = p->review.w;
+
+    if (!world_is_binding(w, r->route->meta.ns) || applies_to(w, n->policy, r, host))
+        return;
+    p->review.route = r;
+    for (n->entrance = r->after; n->entrance && !n->is_reported && world_may_search(w, 1);
+         n->entrance = n->entrance->next) {
+        if (match_host_covers(n->entrance->host, host))
+            check_newcomer_at(n, host);
+    }
+}
+
+/* A policy that applies to no route of the host yet may precede one. */
+static void check_new_name(void *arg, enum attribute a, struct str value, const struct node *at)
+{
+    struct new_policy *p = arg;
+    struct world *w = p->review.w;
+    const struct moved_route *routes, *r;
+    struct str host;
+
+    (void)at;
+    if ((a != ATTRIBUTE_REQUEST_HOST && a != ATTRIBUTE_REQUESTED_SERVER_NAME) ||
+        !world_may_search(w, LOOKUP_STEPS))
+        return;
+    host = arena_lower(&w->scratch, url_host_of(value));
+    if (str_has(host, '*') || map_put(&p->seen, host, p))
+        return;
+    r = routes = routes_of(w, host);
+    if (!r || (p->former &&
+               judge_rules(w, p->former, &(struct entrance){.host = host}, BY_NAMES).matching))
+        return;
+    while (r && !applies_to(w, p->newcomer.policy, r, host))
+        r = r->next;
+    for (; r && routes; routes = routes->next)
+        check_other_route(p, routes, host);
+}
+
+static void check_new_policy(const struct review *x, const struct object *policy)
+{
+    const struct object *former = world_replaced(x->w, &policy->meta);
+    struct arena a = {0};
+    struct new_policy p = {.review = *x,
+                           .former = former && selectors_may_restrict(former) ? former : NULL};
+
+    if (policy->meta.kind->id != KIND_AUTHORIZATION_POLICY || is_allow(policy) ||
+        !selectors_may_restrict(policy) || !world_is_binding(x->w, policy->meta.ns))
+        return;
+    p.newcomer = (struct newcomer){
+        .review = &p.review, .arena = &a, .policy = policy, .is_policy_new = true};
+    authorization_each_value(policy->spec, check_new_name, &p);
+    map_done(&p.seen);
+    arena_done(&a);
 }
 
 /* ---- all ---- */
@@ -847,7 +950,7 @@ static bool has_policy_with_hosts(struct world *w)
 
 void site_coverage_check(struct world *w, const struct derivation *before, struct findings *f)
 {
-    const size_t steps = w->steps, omitted = w->omitted_searches;
+    const size_t steps = w->steps, omitted = w->omitted_searches, unsafe = f->unsafe;
     struct review x = {.w = w, .f = f};
     bool names_hosts;
 
@@ -863,6 +966,13 @@ void site_coverage_check(struct world *w, const struct derivation *before, struc
             check_route(&x);
         if (names_hosts)
             check_new_hosts(&x);
+    }
+    /* A route of the same change may have been reported for the same reason. */
+    for (size_t i = 0; names_hosts && i < w->touched->count && f->unsafe == unsafe; i++) {
+        const struct object *o = w->touched->items[i];
+
+        if (validate_index_find(w->index, &o->meta))
+            check_new_policy(&x, o);
     }
     if (w->omitted_searches > omitted)
         UNSAFE((&(struct check){&w->touched->items[0]->meta, f}), FIND_LIMIT, NULL,

@@ -146,10 +146,14 @@ static void search_backends(struct search *x)
         for (size_t k = 0; k < vs->http[i].route_count; k++) {
             const struct destination *d = &vs->http[i].route[k].destination;
             const struct backend_query q = {d->host, x->gateway->meta.ns, d->port.number, false};
+            const struct open_backend *b;
 
             if (map_put(&seen, arena_printf(x->a, "%.*s:%u", STR_ARG(q.host), q.port), x))
                 continue;
-            for (const struct open_backend *b = site_backends_find_open(x->w, &q); b; b = b->next)
+            b = str_ends(q.host, STR(SITE_BACKEND_DOMAIN))
+                    ? site_backends_find_local(x->w, &q, x->gateway)
+                    : site_backends_find_open(x->w, &q);
+            for (; b; b = b->next)
                 add_backend(x, b);
         }
     }

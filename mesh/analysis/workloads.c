@@ -1,4 +1,4 @@
-/* The registered workloads and the WorkloadEntries, by namespace, name, account and label.
+/* The registered workloads and the WorkloadEntries, by namespace, name, account, host and label.
  *
  * Most changes have a few documents, for which a search of all workloads is cheaper than an index.
  * The index is built when a run has made more queries than that. */
@@ -70,6 +70,7 @@ static void build_index(struct world *w)
         multimap_add(&t->by_key, x->ns, x);
         multimap_add(&t->by_key, key_of(w, x->ns, ' ', x->name), x);
         multimap_add(&t->by_key, key_of(w, x->ns, '@', x->account), x);
+        multimap_add(&t->by_key, key_of(w, STR(""), '/', x->host), x);
         for (size_t k = 0; k < x->labels.count; k++)
             multimap_add(&t->by_key,
                          key_of(w, x->labels.items[k].key, '=', x->labels.items[k].value), x);
@@ -100,6 +101,8 @@ struct selection workloads_select(struct world *w, struct workload_query q)
         narrow(w, key_of(w, q.ns, ' ', q.name), &s.rest);
     if (q.ns.n && q.account.n)
         narrow(w, key_of(w, q.ns, '@', q.account), &s.rest);
+    if (q.host.n)
+        narrow(w, key_of(w, STR(""), '/', q.host), &s.rest);
     for (size_t i = 0; q.labels && i < q.labels->count; i++) {
         const struct label *l = &q.labels->items[i];
 
@@ -121,7 +124,8 @@ const struct known_workload *selection_next(struct selection *s)
         const struct known_workload *x = s->rest.items[--s->rest.count];
 
         if ((x->role & q->roles) && fits(q->ns, x->ns) && fits(q->name, x->name) &&
-            fits(q->account, x->account) && (!q->labels || labels_match(&x->labels, q->labels)))
+            fits(q->account, x->account) && fits(q->host, x->host) &&
+            (!q->labels || labels_match(&x->labels, q->labels)))
             return x;
     }
     return NULL;

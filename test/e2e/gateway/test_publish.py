@@ -270,9 +270,17 @@ def test_a_restricted_backend_at_localhost_is_closed_at_other_addresses(m, port,
     must(m.publish(site, "--to", f"localhost:{port}", "--credential", "own", "--gateway", "edge"))
     assert how == "service" or is_open()  # a plaintext caller of a service would stop the next command
     if how == "policy":
-        spec = {"action": "DENY", "rules": [{"to": [{"operation": {"hosts": [site], "paths": ["/admin"]}}]}]}
         head = {"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy", "metadata": {"name": "by-hand"}}
-        m.apply(json.dumps({**head, "spec": {"selector": {"matchLabels": {"app": "edge"}}, **spec}}))
+        for operation, stays_open in [
+            ({}, False),
+            ({"hosts": ["*.other.test"]}, True),
+            ({"hosts": ["*.own.test"]}, False),
+            ({"notHosts": [site]}, True),
+            ({"hosts": [site]}, False),
+        ]:
+            spec = {"action": "DENY", "rules": [{"to": [{"operation": {**operation, "paths": ["/admin"]}}]}]}
+            m.apply(json.dumps({**head, "spec": {"selector": {"matchLabels": {"app": "edge"}}, **spec}}))
+            wait_until(f"the port follows {operation}", lambda wanted=stays_open: is_open() == wanted)
     else:
         must(m.publish(site, "--allow", m["office"].ip4))
     assert not is_open() and "application-exposed" not in m.edge.status()["problemCodes"]
@@ -280,6 +288,9 @@ def test_a_restricted_backend_at_localhost_is_closed_at_other_addresses(m, port,
     if how == "policy":
         m.delete("AuthorizationPolicy", "by-hand")
         wait_until("it is open again", is_open)
+    if how == "service":
+        deletion = m.control.weft("delete", "peerauthentication/wide")
+        assert deletion.returncode != 0 and f"port {port} of the host" in deletion.stderr and not is_open()
 
 
 def test_a_restriction_is_not_done_while_a_host_of_its_gateway_is_away(m):

@@ -288,6 +288,42 @@ TEST(a_new_route_for_a_host_keeps_the_policies_that_name_it)
     }
 }
 
+TEST(a_new_policy_for_a_host_is_compared_with_its_other_routes)
+{
+    enum { LEAVES = FIND_SITE_LEAVES_POLICY };
+    static const char twice[] = SHARED ROUTE("r", "a.test") SECOND("front", "80", "a.test", "web");
+    static const struct {
+        const char *stored, *sent;
+        int code;
+    } rows[] = {
+        {twice, OF_ADMIN, LEAVES},
+        {twice, OF_ADMIN AT_FRONT("DENY"), 0},
+        {twice, OF_ADMIN AT_FRONT("AUDIT"), 0},
+        {twice, OF_A, 0}, /* it keeps the host off edge */
+        {twice, DENY("web", "hosts: [a.test], paths: [/admin]"), 0},
+        {SHARED ROUTE("r", "a.test") SECOND("front", "80", "'*.test'", "web"), OF_ADMIN, LEAVES},
+        {SHARED ROUTE("r", "a.test") SECOND("edge", "81", "'*'", "web"), OF_ADMIN, LEAVES},
+        {SHARED ROUTE("r", "a.test") SECOND("edge", "80", "'*'", "web"), OF_ADMIN, 0},
+        {SHARED ROUTE("r", "a.test") SECOND("front", "80", "a.test", "db"), OF_ADMIN, 0},
+        {SHARED ROUTE("r", "a.test") SECOND("front", "80", "b.test", "web"), OF_ADMIN, 0},
+        {SECOND("front", "80", "a.test", "web"), OF_ADMIN, 0}, /* its route is yet to come */
+        /* A stored policy can be edited, but has not applied while it only logged. */
+        {SHARED ROUTE("r", "a.test") SECOND("front", "80", "a.test", "web")
+             DENY("edge", "hosts: [a.test], paths: [/old]"),
+         OF_ADMIN, 0},
+        {SHARED ROUTE("r", "a.test") SECOND("front", "80", "a.test", "web")
+             RULE("edge", "AUDIT", "to: [{operation: {hosts: [a.test]}}]"),
+         OF_ADMIN, LEAVES},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const int code = refusal_of(rows[i].stored, rows[i].sent);
+
+        if (code != rows[i].code)
+            fail_msg("row %zu: %d", i, code);
+    }
+}
+
 #define DENY_IN(ns, name, rule)                                                                    \
     "---\napiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: " name     \
     ", namespace: " ns "}\nspec: {action: DENY, rules: [{" rule "}]}\n"
