@@ -256,6 +256,7 @@ static void report_callers(struct link *l)
         json_cstr(&w, "address", addr_format_ip(&list[i].at, text));
         json_uint(&w, "port", list[i].at.port);
         json_uint(&w, "open", list[i].open);
+        json_uint(&w, "older", list[i].older);
         json_int(&w, "agoMs", MAX(now_ms - list[i].last_ms, (int64_t)0));
         json_flag(&w, "mutual", list[i].is_mutual);
         json_flag(&w, "mutualLast", list[i].was_mutual_last);

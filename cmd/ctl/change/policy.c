@@ -321,7 +321,7 @@ static int suggest_run(const struct args *a)
 static const struct flag flags[] = {
     {"namespace", 'n', FLAG_TEXT, "NAME", "Namespace of the services (default: \"default\")."},
     {"trial", 0, FLAG_SWITCH, NULL,
-     "Write policies NAME-trial that refuse nothing; weft describe service lists whom they would."},
+     "Write policies NAME-trial that only count calls; weft describe service lists the callers."},
     {"output", 'o', FLAG_TEXT, "yaml|json", "Output format (default yaml)."},
     CALL_SOCKET_FLAG,
 };

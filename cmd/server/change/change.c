@@ -20,6 +20,7 @@
 #include "mesh/analysis/access_change.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/selectors.h"
 #include "mesh/document/encode.h"
 #include "mesh/document/validate.h"
 #include "mesh/format/json.h"
@@ -301,13 +302,43 @@ static bool is_peer_policy(const struct object *o)
     return o->meta.kind->id == KIND_PEER_AUTHENTICATION;
 }
 
+/* The effect of a PeerAuthentication is reported apart. */
+static bool writes_guarding_policy(const struct change *x, size_t i)
+{
+    const struct object *o = x->objects.items[i];
+
+    return !x->deleting && !change_deletes(x, i) && !is_peer_policy(o) && o->spec &&
+           selectors_is_access_policy(o);
+}
+
 bool change_may_refuse_callers(const struct change *x)
 {
     bool may = x->prunes || x->restore >= 0;
 
     for (size_t i = 0; i < x->objects.count && !may; i++)
-        may = is_peer_policy(x->objects.items[i]);
+        may = is_peer_policy(x->objects.items[i]) || writes_guarding_policy(x, i);
     return may;
+}
+
+/* A dry run lists these connections among the affected calls. */
+static void warn_of_resets(struct change *x)
+{
+    struct object_list policies = {0};
+    size_t count;
+
+    for (size_t i = 0; !x->dry_run && i < x->objects.count; i++) {
+        if (writes_guarding_policy(x, i))
+            object_list_add(&policies, x->arena, x->objects.items[i]);
+    }
+    if (policies.count == 0)
+        return;
+    count = plain_callers_count_reset(x->to->plain_callers, &x->plaintext,
+                                      publish_catalog(x->to->server->publish), &policies);
+    if (count > 0)
+        findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
+                     "the first policy of a service resets %zu open connection%s from before its "
+                     "agent's start",
+                     count, count == 1 ? "" : "s");
 }
 
 /* The PeerAuthentications as they are, and as they would be after the change. */
@@ -598,6 +629,7 @@ static enum change_outcome judge(struct change *x)
     if (check_expected(x))
         return CHANGE_FAILED;
     out->refused = find_refused(x->to, x);
+    warn_of_resets(x);
     gateway_api_list_admitted(x);
     return next_stage(x);
 }

@@ -106,7 +106,7 @@ void change_init(struct change *x, struct arena *a);
 void change_read(struct change *x, struct str text, struct str file, enum syntax syntax);
 /* Add the deletion of the document of that kind and name, after all texts have been read. */
 void change_add_deletion(struct change *x, const struct object_meta *m);
-/* Might it write or delete a PeerAuthentication? For a change that has all its documents. */
+/* Might it write or delete an access policy? For a change that has all its documents. */
 bool change_may_refuse_callers(const struct change *x);
 /* Does a prune, a rollback or a deletion by labels leave this stored document alone? */
 bool change_passes_over(const struct change *x, const struct object *stored);

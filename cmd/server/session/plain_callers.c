@@ -8,6 +8,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/catalog/selectors.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/snapshot.h"
@@ -19,6 +20,7 @@
 struct plain_caller {
     struct addr at; /* the caller's address, with the port that it calls */
     unsigned open;
+    unsigned older; /* those of them that were open before the port was captured */
     int64_t last_ms;
     bool is_mutual;       /* by now; it is kept because another server may remember it otherwise */
     bool was_mutual_last; /* its newest connection, although older ones may be open */
@@ -166,6 +168,7 @@ static void take_report(struct plain_host *h, const struct node *report, int64_t
         c->is_mutual = node_is_true(n, "mutual");
         c->was_mutual_last = node_is_true(n, "mutualLast");
         c->open = c->is_mutual ? 0 : (unsigned)open;
+        c->older = (unsigned)MIN(node_uint(n, "older"), open);
         c->last_ms = MAX(now_ms - ago_ms, c->last_ms);
     }
 }
@@ -194,7 +197,7 @@ static void on_close(void *arg, struct str host_id)
     for (size_t i = 0; h && (e = map_each(&h->callers, &i));) {
         struct plain_caller *c = e->value;
 
-        c->open = 0;
+        c->open = c->older = 0;
     }
 }
 
@@ -234,6 +237,7 @@ void plain_callers_export(const struct plain_callers *p, struct json_writer *w, 
             json_cstr(w, "address", addr_format_ip(&c->at, text));
             json_uint(w, "port", c->at.port);
             json_uint(w, "open", c->open);
+            json_uint(w, "older", c->older);
             json_int(w, "agoMs", MAX(now_ms - c->last_ms, (int64_t)0));
             json_flag(w, "mutual", c->is_mutual);
             json_flag(w, "mutualLast", c->was_mutual_last);
@@ -261,7 +265,8 @@ static void copy_hosts(const struct map *from, bool is_connected, struct map *to
             struct plain_caller *same = caller_for(copy, &c->at);
 
             if (same)
-                *same = (struct plain_caller){c->at, c->open, MAX(c->last_ms, same->last_ms),
+                *same = (struct plain_caller){c->at,        c->open,
+                                              c->older,     MAX(c->last_ms, same->last_ms),
                                               c->is_mutual, c->was_mutual_last};
         }
     }
@@ -336,10 +341,9 @@ static struct str workload_key(struct str host_id, uint16_t port, char key[KEY_B
     return (struct str){key, MIN((size_t)MAX(n, 0), KEY_BYTES - 1u)};
 }
 
-static struct labels labels_of(struct refusal_report *r, const struct registry_workload *w)
+static struct labels labels_of(struct arena *a, const struct registry_workload *w)
 {
-    struct labels labels = {ARENA_ARRAY(&r->arena, w->label_count + 1, struct label),
-                            w->label_count};
+    struct labels labels = {ARENA_ARRAY(a, w->label_count + 1, struct label), w->label_count};
 
     for (size_t i = 0; i < w->label_count; i++)
         labels.items[i] = (struct label){w->labels[i].name, w->labels[i].value};
@@ -349,7 +353,7 @@ static struct labels labels_of(struct refusal_report *r, const struct registry_w
 static int mode_of(struct refusal_report *r, bool after, const struct registry_workload *w,
                    uint16_t port)
 {
-    const struct labels labels = labels_of(r, w);
+    const struct labels labels = labels_of(&r->arena, w);
 
     return catalog_mtls_mode(after ? r->after : r->before, after ? r->after_count : r->before_count,
                              str_from(r->server->settings.root_namespace), w->ns, &labels, port);
@@ -396,7 +400,7 @@ static void write_caller(struct refusal_report *r, struct str host_id,
 {
     char text[ADDR_TEXT_MAX];
     const struct registry_host *from = map_get(&r->hosts, str_from(addr_format_ip(&c->at, text)));
-    const struct labels labels = labels_of(r, w);
+    const struct labels labels = labels_of(&r->arena, w);
     /* A member's call to a container's published port stays plaintext. */
     const bool has_joined = from && c->open == 0 && !container_port_of(&labels) &&
                             plain_callers_has_joined(r->server, from, c->last_ms);
@@ -469,7 +473,7 @@ static size_t write_unknown(struct refusal_report *r)
         if (w->port_count == 0 || !becomes_strict(r, w, w->ports[0].port))
             continue;
         ports++;
-        labels = labels_of(r, w);
+        labels = labels_of(&r->arena, w);
         r->containers += container_port_of(&labels) != 0;
         if (has_reported(r, w->host) || map_get(&unknown, w->host))
             continue;
@@ -513,4 +517,59 @@ void plain_callers_refused(const struct plain_callers *p, const struct elsewhere
     map_done(&r.hosts);
     map_done(&r.workloads);
     arena_done(&r.arena);
+}
+
+/* ---- connections that a policy resets ---- */
+
+static bool is_guarded(const struct catalog *all, const struct object_list *policies,
+                       const struct registry_workload *w, struct arena *a)
+{
+    const struct local_service s = {.ns = w->ns, .name = w->service, .labels = labels_of(a, w)};
+    bool is = false;
+
+    for (size_t i = 0; i < policies->count && !is; i++)
+        is = selectors_may_guard(all, policies->items[i], &s);
+    return is;
+}
+
+static size_t count_older(const struct plain_host *h, const struct registry_workload *w)
+{
+    const struct map_entry *e;
+    size_t count = 0;
+
+    for (size_t i = 0; w->port_count > 0 && (e = map_each(&h->callers, &i));) {
+        const struct plain_caller *c = e->value;
+
+        count += c->at.port == w->ports[0].port ? c->older : 0;
+    }
+    return count;
+}
+
+size_t plain_callers_count_reset(const struct plain_callers *p, const struct elsewhere *elsewhere,
+                                 const struct catalog *all, const struct object_list *policies)
+{
+    struct map reported = {0}, counted = {0}; /* the names of one port share its connections */
+    struct arena a = {0};
+    const struct map_entry *e;
+    char key[KEY_BYTES];
+    size_t total = 0;
+
+    merge_hosts(p, elsewhere, &reported);
+    for (size_t i = 0; (e = map_each(&reported, &i));) {
+        size_t count;
+        const struct registry_workload *w =
+            registry_workloads_of(p->server->registry, e->key, &count);
+
+        for (size_t k = 0; k < count; k++) {
+            const size_t older = count_older(e->value, &w[k]);
+
+            if (older > 0 && is_guarded(all, policies, &w[k], &a) &&
+                !map_put(&counted, workload_key(e->key, w[k].ports[0].port, key), &counted))
+                total += older;
+        }
+    }
+    hosts_done(&reported);
+    map_done(&counted);
+    arena_done(&a);
+    return total;
 }

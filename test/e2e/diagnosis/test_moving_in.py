@@ -74,6 +74,24 @@ def test_the_first_policy_stops_for_connections_from_before_the_join(m):
     must(allow())
 
 
+def test_an_applied_first_policy_says_that_it_resets_older_connections(m):
+    queue = m.host("queue").app("queue", 5432, APP, MODE="echo").service("queue", 5432, protocol="tcp")
+    worker = m.host("worker")
+    pool = worker.start("pool", PYTHON, "-c", POOL, queue.ip4, stdin=subprocess.PIPE, stdout=subprocess.PIPE).popen
+
+    def apply(policy):
+        return m.control.weft("apply", "-f", "-", text=policy).stderr
+
+    pool.stdin.write(b"\n")
+    pool.stdin.flush()
+    assert pool.stdout.readline() == b"True\n"
+    queue.join().settle()
+    wait_until("it is reported", lambda: worker.ip4 in m.control.weft("secure", "queue", "--check").stdout, every=0.5)
+    assert "resets" not in apply(only("other", "orders"))
+    assert "resets" not in apply(only("queue", "orders", annotations={"istio.io/dry-run": "true"}))
+    assert "resets 1 open connection " in apply(only("queue", "orders"))
+
+
 def test_the_check_forgets_a_caller_that_has_joined_and_lists_ports_outside(m):
     api = web(m.host("api"), "api").app("stats", 9100, APP).join().settle()
     monthly, url = m.host("monthly"), f"http://{api.ip4}:8080/"
