@@ -121,15 +121,18 @@ void gwapi_grant_validate(const struct check *c, const void *spec)
     const struct gwapi_grant *g = spec;
 
     for (size_t i = 0; i < g->from_count; i++) {
-        if (!gwapi_is_route_kind(&g->from[i]))
-            WARN(c, g->from[i].node,
-                 "this entry has no effect: only routes of the group " GWAPI_GROUP
+        const struct gwapi_ref *r = &g->from[i];
+
+        if (!gwapi_is_route_kind(r) &&
+            !(str_eq(r->kind, STR("Gateway")) && str_eq(r->group, STR(GWAPI_GROUP))))
+            WARN(c, r->node,
+                 "this entry has no effect: only routes and Gateways of the group " GWAPI_GROUP
                  " refer to other namespaces");
     }
     for (size_t i = 0; i < g->to_count; i++) {
-        if (g->to[i].group.n > 0 || !str_eq(g->to[i].kind, STR("Service")))
+        if (g->to[i].group.n > 0 || !str_has_word(STR("Service Secret"), g->to[i].kind))
             WARN(c, g->to[i].node,
-                 "this entry has no effect: only a Service of the group \"\" can be used from "
-                 "another namespace");
+                 "this entry has no effect: only a Service or Secret of the group \"\" can be used "
+                 "from another namespace");
     }
 }

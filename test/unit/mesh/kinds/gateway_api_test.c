@@ -281,7 +281,7 @@ TEST(what_has_no_effect_is_stored_with_a_warning)
         {MATCH("headers: [{name: a, value: b}, {name: A, value: c}]"), FIND_WARNING,
          "another case"},
         {FILTER(REDIRECT("") ", " MIRROR("percent: 1")), FIND_WARNING, "forwards no request"},
-        {GRANT("to: [{group: '', kind: Secret}]"), FIND_WARNING, "only a Service"},
+        {GRANT("to: [{group: '', kind: ConfigMap}]"), FIND_WARNING, "only a Service"},
     };
 
     check_rows(rows, COUNT(rows), SEVERITY_WARNING);
@@ -381,6 +381,8 @@ TEST(empty_groups_zeros_and_whole_units_are_written_back)
     static const char *const texts[] = {
         ROUTE("parentRefs: [{group: '', kind: Service, name: a}]"),
         GRANT("to: [{group: '', kind: Service}]"),
+        GRANT("- {group: gateway.networking.k8s.io, kind: Gateway, namespace: a}\n"
+              "  to: [{group: '', kind: Secret}]"),
         HTTP("hostname: a.com"),
         RULE("timeouts: {request: 1s500ms, backendRequest: 0s}, retry: {attempts: 0}"),
         RULE("backendRefs: [{name: web, port: 80, weight: 0}]"),
