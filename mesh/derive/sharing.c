@@ -107,39 +107,62 @@ static bool is_own(const struct claim *x, const struct cursor *c)
            namespace_list_has(x->editor->namespaces, c->at->route->object->meta.ns);
 }
 
-/* Is it a route of the Gateway's namespace that sends all paths to HTTPS, at the same host? */
-static bool is_owners_redirect(const struct object *route, struct str gateway_ns)
+static bool redirects_to_https(const struct gwapi_rule *rule)
 {
-    const struct gwapi_route *r = route->spec;
+    for (size_t i = 0; i < rule->filters_count; i++) {
+        const struct gwapi_redirect *to = rule->filters[i].redirect;
 
-    for (size_t i = 0; str_eq(route->meta.ns, gateway_ns) && i < r->rules_count; i++) {
-        const struct gwapi_rule *rule = &r->rules[i];
-        bool takes_all = rule->matches_count == 0;
-
-        for (size_t k = 0; k < rule->matches_count; k++)
-            takes_all |= translate_rank(rule->matches[k].path).path == PATH_IS_ANY;
-        for (size_t k = 0; takes_all && k < rule->filters_count; k++) {
-            const struct gwapi_redirect *to = rule->filters[k].redirect;
-
-            if (to && str_eq(to->scheme, STR("https")) && to->hostname.n == 0)
-                return true;
-        }
+        if (to && str_eq(to->scheme, STR("https")) && to->hostname.n == 0)
+            return true;
     }
     return false;
 }
 
-/* Other listeners count too, so that no team gets the HTTP side of another's site. The owner of the
- * Gateway holds no host by a wildcard there, or by a redirect to HTTPS on an HTTP listener. */
+static bool takes_every_request(const struct gwapi_rule *rule)
+{
+    for (size_t i = 0; i < rule->matches_count; i++) {
+        const struct gwapi_match *m = &rule->matches[i];
+
+        if (translate_rank(m->path).path == PATH_IS_ANY && m->method.n == 0 &&
+            m->headers_count + m->query_params_count == 0)
+            return true;
+    }
+    return rule->matches_count == 0;
+}
+
+/* Is it a route of the Gateway's namespace that serves no site at `host`, but redirects to HTTPS?
+ * For a wildcard it may have exceptions, such as a health check. */
+static bool is_owners_redirect(const struct object *route, struct str gateway_ns, struct str host)
+{
+    const struct gwapi_route *r = route->spec;
+    size_t count = 0;
+
+    for (size_t i = 0; str_eq(route->meta.ns, gateway_ns) && i < r->rules_count; i++) {
+        if (!redirects_to_https(&r->rules[i]))
+            continue;
+        if (str_has(host, '*') && takes_every_request(&r->rules[i]))
+            return true;
+        count++;
+    }
+    return count > 0 && count == r->rules_count;
+}
+
+/* Other listeners count too, so that no team gets the HTTP side of another's site. A wildcard of
+ * the Gateway's owner holds only that side, and the owner's redirect to HTTPS holds nothing. */
 static bool is_foreign(const struct claim *x, const struct cursor *c)
 {
     const struct object *route = c->at->route->object;
     const struct str owner = x->gateway->object->meta.ns;
+    const bool is_plain = c->listener->protocol == GWAPI_HTTP;
 
-    return !namespace_list_has(x->editor->namespaces, route->meta.ns) &&
-           !(c->listener->protocol == GWAPI_HTTP && is_owners_redirect(route, owner)) &&
-           (str_eq(c->listener->name, x->wanted->name) ||
-            (x->wanted->protocol != GWAPI_TCP && c->listener->protocol != GWAPI_TCP &&
-             !(str_eq(route->meta.ns, owner) && str_has(c->at->host, '*'))));
+    if (namespace_list_has(x->editor->namespaces, route->meta.ns) ||
+        (is_plain && is_owners_redirect(route, owner, c->at->host)))
+        return false;
+    if (str_eq(c->listener->name, x->wanted->name))
+        return true;
+    if (str_eq(route->meta.ns, owner) && str_has(c->at->host, '*'))
+        return x->wanted->protocol == GWAPI_HTTP && c->listener->protocol == GWAPI_HTTPS;
+    return x->wanted->protocol != GWAPI_TCP && c->listener->protocol != GWAPI_TCP;
 }
 
 /* Return the team's most specific attachment that covers the host, or NULL. */
@@ -354,6 +377,7 @@ static bool find_among_waiting(const struct derivation *d, const struct object *
 {
     const struct gwapi_route *own = route->spec;
     const struct gwapi_parent *p = &own->parents[out->parent];
+    const struct str owner = verdict_namespace(route, p->ns);
     const struct source *s;
 
     for (size_t i = 0; (s = derivation_source_at(d, i)); i++) {
@@ -361,12 +385,13 @@ static bool find_among_waiting(const struct derivation *d, const struct object *
 
         if (!kind_is_route(s->object->meta.kind->id) ||
             namespace_list_has(namespaces, s->object->meta.ns) ||
-            !names_gateway(s->object, verdict_namespace(route, p->ns), p->name) ||
-            is_owners_redirect(s->object, verdict_namespace(route, p->ns)))
+            !names_gateway(s->object, owner, p->name))
             continue;
         for (size_t k = 0; k < own->hostnames_count * other->hostnames_count; k++) {
+            const struct str held = other->hostnames[k / own->hostnames_count];
+
             out->host = own->hostnames[k % own->hostnames_count];
-            if (match_host_covers(other->hostnames[k / own->hostnames_count], out->host)) {
+            if (match_host_covers(held, out->host) && !is_owners_redirect(s->object, owner, held)) {
                 out->reason = SHARING_HOST;
                 out->holder = s->object;
                 return true;

@@ -11,6 +11,11 @@
 #define REDIRECT(ns, hosts, to)                                                                    \
     ROUTE_OF("HTTPRoute", ns, "moved", AT_SECTION("http") hosts,                                   \
              "{filters: [{type: RequestRedirect, requestRedirect: {" to "}}]}")
+#define TO_HTTPS  "filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]"
+#define IF_PLAIN  "matches: [{headers: [{name: x-forwarded-proto, value: http}]}], "
+#define API_PATHS "{matches: [{path: {value: /api}}], " TO_WEB "}"
+#define OWNERS(hosts, rules)                                                                       \
+    EDGE(OPEN_HTTP SECURE) ROUTE_OF("HTTPRoute", "infra", "own", AT_SECTION("http") hosts, rules)
 
 TEST(a_team_cannot_take_the_host_of_another)
 {
@@ -53,6 +58,14 @@ TEST(a_team_cannot_take_the_host_of_another)
         {EDGE(OPEN_HTTP SECURE) REDIRECT("infra", "", "scheme: https")
              ROUTE("infra", "admin", AT_SECTION("https") HOST("a.test")),
          ROUTE("blog", "new", AT_SECTION("http") HOST("a.test")), "admin"},
+        /* A site that the owner serves beside a redirect is held. */
+        {OWNERS(HOST("a.test"), "{" IF_PLAIN TO_HTTPS "}"), BLOG("a.test"), ""},
+        {OWNERS(HOST("a.test"), "{" IF_PLAIN TO_HTTPS "}, {" TO_WEB "}"), BLOG("a.test"), "own"},
+        {OWNERS("", "{" IF_PLAIN TO_HTTPS "}, {" TO_WEB "}"), BLOG("a.test"), "own"},
+        {OWNERS(HOST("a.test"), "{" TO_HTTPS "}, " API_PATHS), BLOG("a.test"), "own"},
+        {OWNERS("", "{" TO_HTTPS "}, " API_PATHS), BLOG("a.test"), ""},
+        {OWNERS("", "{" TO_HTTPS "}") ROUTE("infra", "apps", AT_SECTION("https") HOST("*.test")),
+         ROUTE("blog", "new", AT_SECTION("http") HOST("a.test")), "apps"},
         /* The route would wait for a label, or for the Gateway. */
         {EDGE(LISTENER("h", "80", "HTTP", FOR_LABELLED)) NAMESPACE("shop", "edge: open")
              SHOP("a.test"),
