@@ -307,6 +307,9 @@ static bool data_done(struct http2 *c, struct http2_stream *h, const nghttp2_fra
         return false;
     if (h && h->we_reset)
         return true;
+    /* curl 7.88 ends its upload at a refusal. Without a body, it finishes only after more input. */
+    if (h && ended && h->is_refused && h->sent_end && h->s.out_body_bytes == 0)
+        (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
     if (h && !h->s.in_has_head)
         break_off(c, h, "a body without a head");
     else if (h && ended)

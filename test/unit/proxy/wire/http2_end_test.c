@@ -83,6 +83,27 @@ TEST(after_a_refusal_the_client_has_time_to_read_it_whatever_it_has_sent)
     }
 }
 
+/* curl 7.88 would wait for ever. */
+TEST(an_upload_that_ends_after_a_refusal_without_a_body_gets_a_ping)
+{
+    for (unsigned has_body = 0; has_body <= 1; has_body++) {
+        struct rig r;
+
+        serving(&r);
+        h2_head(&r.b, 1, 0, H2_POST);
+        say(&r);
+        h2_reply(asked(&r, 0), 403, !has_body);
+        if (has_body)
+            h2_send(asked(&r, 0), STR("no"), true);
+        h2_let_go(&r.server, 0);
+        go(&r);
+        h2_frame(&r.b, H2_DATA, H2_END_STREAM, 1, STR(""));
+        say(&r);
+        CHECK_INT(r.raw.totals[H2_PING], !has_body);
+        finish(&r);
+    }
+}
+
 TEST(a_request_with_enough_credit_is_awaited)
 {
     static char much[16000];
