@@ -35,6 +35,7 @@ static const char *edit_authority(struct http_head *h, struct str value)
     if (http_check_authority((char *)(uintptr_t)copy.p, copy.n, &authority) || authority.n == 0)
         return "\":authority\" is no host";
     h->authority = authority;
+    h->spelled_authority = STR_NONE;
     return NULL;
 }
 
