@@ -201,7 +201,7 @@ const struct api_route api_routes[] = {
      .summary = "List endpoints", .query = api_page_query},
     {"GET", "/v1/sites", ACCESS_VIEW, api_list_sites,
      .summary = "List the sites of `weft publish`", .place = API_PREFERS_WRITER, .query = api_sites_query,
-     .peer_query = PEER_QUERY_STATES,
+     .peer_query = PEER_QUERY_STATES | PEER_QUERY_GATEWAYS,
      .details = "Each has `hosts`, `destination`, `gateways` and `certificate`, whose state is "
                 "`incomplete` if it `lacks` a host. A site with "
                 "`restrictions` has `bypass` if its service accepts plaintext, with "
@@ -431,7 +431,8 @@ const struct api_route api_routes[] = {
     {"GET", "/metrics", ACCESS_VIEW, get_metrics,
      .summary = "Read the metrics of the server"},
     {"GET", "/v1/namespaces/{ns}/{kind}/{name}", ACCESS_VIEW, api_get, .filters = true,
-     .summary = "Read a document", .peer_query = PEER_QUERY_STATES, .needs_peers = api_shows_gateways},
+     .summary = "Read a document",
+     .peer_query = PEER_QUERY_STATES | PEER_QUERY_GATEWAYS, .needs_peers = api_shows_gateways},
     {"PUT", "/v1/namespaces/{ns}/{kind}/{name}", ACCESS_EDIT, api_put, .filters = true,
      .summary = "Create or replace a document", .query = api_put_query, .has_findings = true, .takes_documents = true,
      .details = "It accepts `If-Match` and `If-None-Match: *`."},
@@ -441,7 +442,7 @@ const struct api_route api_routes[] = {
                 "host offers."},
     {"GET", "/v1/{kind}", ACCESS_VIEW, api_list, .filters = true,
      .summary = "List the documents of a kind", .query = api_list_query,
-     .peer_query = PEER_QUERY_STATES, .needs_peers = api_shows_gateways,
+     .peer_query = PEER_QUERY_STATES | PEER_QUERY_GATEWAYS, .needs_peers = api_shows_gateways,
      .details = "The kind may be `all`. Documents of the kind Service are at `/v1/svc`."},
     {"DELETE", "/v1/{kind}", ACCESS_EDIT, api_delete_selected, .filters = true,
      .summary = "Delete the documents that have certain labels", .query = api_delete_query,

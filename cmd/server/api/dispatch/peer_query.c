@@ -1,6 +1,7 @@
 #include "cmd/server/api/dispatch/peer_query.h"
 
 #include "cmd/server/api/call/api_call.h"
+#include "cmd/server/api/problems/listening.h"
 #include "cmd/server/api/problems/server_problems.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
@@ -27,7 +28,7 @@ static const struct {
     {PEER_QUERY_CONNECTED, "hosts"},       {PEER_QUERY_STATES, "state"},
     {PEER_QUERY_VIEWERS, "subscriptions"}, {PEER_QUERY_PROBLEMS, "problems"},
     {PEER_QUERY_CALLERS, "callers"},       {PEER_QUERY_PLAINTEXT, "plaintext"},
-    {PEER_QUERY_TARGETS, "targets"},
+    {PEER_QUERY_TARGETS, "targets"},       {PEER_QUERY_GATEWAYS, "gateways"},
 };
 
 /* ---- answering ---- */
@@ -84,8 +85,10 @@ static void write_hosts(const struct api *api, struct str only, unsigned topics,
     json_array(w, "hosts");
     if (only.n > 0 && (h || (h = registry_host_named(reg, only))))
         write_host(api, h->id, topics, w);
-    for (size_t i = 0; only.n == 0 && (h = registry_host_each(reg, &i));)
-        write_host(api, h->id, topics, w);
+    for (size_t i = 0; only.n == 0 && (h = registry_host_each(reg, &i));) {
+        if (!(topics & PEER_QUERY_GATEWAYS) || listening_has_gateway(reg, h))
+            write_host(api, h->id, topics, w);
+    }
     json_end(w);
 }
 

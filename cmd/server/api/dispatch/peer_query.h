@@ -27,6 +27,7 @@ enum peer_query_topic {
     PEER_QUERY_CALLERS = 1 << 4,
     PEER_QUERY_PLAINTEXT = 1 << 5,
     PEER_QUERY_TARGETS = 1 << 6,
+    PEER_QUERY_GATEWAYS = 1 << 7, /* limits the hosts to those with a gateway */
 };
 
 /* The route that answers the others. */

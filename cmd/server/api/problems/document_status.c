@@ -101,7 +101,7 @@ void document_status_problems(const struct api *api, const struct map *elsewhere
             if (fault.grade == DERIVE_FAILING)
                 problems_add(p, PROBLEM_GATEWAY_DOWN, "calls may fail at %.*s", STR_ARG(text));
             else
-                problems_note(p, "something is missing for %.*s", STR_ARG(text));
+                problems_note(p, "not all rules are in effect for %.*s", STR_ARG(text));
         }
         arena_done(&a);
     }

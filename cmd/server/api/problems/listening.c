@@ -150,7 +150,7 @@ static bool is_gateway(const struct registry_workload *w)
     return is;
 }
 
-static bool has_gateway(const struct registry *r, const struct registry_host *h)
+bool listening_has_gateway(const struct registry *r, const struct registry_host *h)
 {
     size_t count;
     const struct registry_workload *all = registry_workloads_of(r, h->id, &count);
@@ -169,7 +169,7 @@ static struct gateway_host *gateway_hosts(struct listening_survey *s)
     for (size_t i = 0; !s->has_hosts && (h = registry_host_each(r, &i));) {
         struct gateway_host **at = &s->hosts;
 
-        if (h->state != REGISTRY_ACTIVE || !has_gateway(r, h))
+        if (h->state != REGISTRY_ACTIVE || !listening_has_gateway(r, h))
             continue;
         while (*at && str_cmp((*at)->host->name, h->name) < 0)
             at = &(*at)->next;

@@ -12,6 +12,7 @@
 #include "mesh/derive/status.h"
 
 struct listening_survey;
+struct registry;
 struct registry_host;
 
 /* `elsewhere` is from peer_query_hosts(), or NULL. */
@@ -21,10 +22,12 @@ struct listening_survey *listening_survey_new(const struct api *api, const struc
  * host. */
 struct listening listening_judge(struct listening_survey *s, const struct listening_port *port,
                                  const struct registry_host *only);
-/* The addresses of those hosts that the Gateway selects and that are not away. Returns the count. */
+/* The addresses of the hosts that the Gateway selects and that are not away. Returns the count. */
 size_t listening_addresses(struct listening_survey *s, const struct object *gateway,
                            struct str **out);
 
+/* A survey reads the states of no other hosts. */
+bool listening_has_gateway(const struct registry *r, const struct registry_host *h);
 /* Return the state of a host as session_json writes it, or NULL if it is not known. */
 const struct node *listening_host_state(const struct api *api, const struct map *elsewhere,
                                         struct str host_id, struct arena *a);
