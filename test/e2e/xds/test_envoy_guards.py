@@ -557,6 +557,8 @@ def test_a_redirect_changes_what_its_rule_says(m, clean, edge):
         {"port": {"number": port, "name": f"p{port}", "protocol": scheme.upper()}, "hosts": ["*"], **tls[scheme]}
         for port, scheme in listeners.items()
     ]
+    moved = {"port": {"number": 81, "name": "p81", "protocol": "HTTP"}, "tls": {"httpsRedirect": True}}
+    servers.append({**servers[0], **moved})
     topology = {"trustedProxies": [m["visitor"].ip4], "numTrustedProxies": 1}
     m.apply(
         document("MeshConfig", "default", {"defaultConfig": {"gatewayTopology": topology}})
@@ -571,6 +573,8 @@ def test_a_redirect_changes_what_its_rule_says(m, clean, edge):
                 check_redirects(connection, REDIRECTS, scheme, "A.site.test", port)
                 if scheme == "http":
                     check_redirects(connection, REDIRECTS, "https", "a.site.test", port, "x-forwarded-proto: https")
+    with connect(m["visitor"], (m[edge].ip4, 81)) as connection:
+        assert response_to(connection, "/x", "a.site.test:81")[0]["location"] == "https://a.site.test/x"
 
 
 def test_a_redirect_does_so_at_callers_too(m, clean):
