@@ -100,8 +100,10 @@ static void check_credentials(struct world *w, const struct check *c, const stru
 
         if (!check_grant(c, w->index->derivation, o, ref))
             continue;
-        first = first ? first : ref;
-        lacks_own_authorities &= !gateways_has_authorities(w, namespace_of(c, ref), ref->name);
+        if (str_eq(namespace_of(c, ref), c->m->ns)) {
+            first = first ? first : ref;
+            lacks_own_authorities &= !gateways_has_authorities(w, c->m->ns, ref->name);
+        }
         if (gateways_has_certificate(w, namespace_of(c, ref), ref->name))
             continue;
         f = warn_of_credential(c, ref, "a certificate", "--cert FILE --key FILE");

@@ -65,7 +65,7 @@ static struct credential_place missing_credential(struct world *w, const struct 
         if (!gateways_has_certificate(w, p.ns, p.name) &&
             (missing.name.n == 0 || touched_credential(w, p.ns, p.name)))
             missing = p;
-        found = found || gateways_has_authorities(w, p.ns, p.name);
+        found = found || (!p.is_lent && gateways_has_authorities(w, p.ns, p.name));
     }
     if (missing.name.n > 0)
         return missing;

@@ -122,9 +122,11 @@ static bool take_certificate(struct arena *a, const struct credential *c, size_t
 /* The authorities of the other side may be in a Credential of their own, "NAME-cacert". As in Istio, that comes first. */
 static bool take_authorities(struct compiler *b, struct arena *a, struct credential_place p, struct tls_material *m)
 {
-    const struct credential *c =
-        p.is_lent ? NULL : find_credential(b, p.ns, arena_printf(&b->tmp, "%.*s-cacert", STR_ARG(p.name)));
+    const struct credential *c;
 
+    if (p.is_lent)
+        return false;
+    c = find_credential(b, p.ns, arena_printf(&b->tmp, "%.*s-cacert", STR_ARG(p.name)));
     if (!c || !c->ca_certificates.n)
         c = find_credential(b, p.ns, p.name);
     if (!c || !c->ca_certificates.n)

@@ -11,7 +11,7 @@
 
 struct credential_place {
     struct str ns, name;
-    bool is_lent; /* then NAME-cacert does not belong to it */
+    bool is_lent; /* then only its certificate is used: the lender must not choose the clients */
 };
 
 /* Find the Credential of a server's i-th certificate, for a gateway of `ns`. Returns false past the

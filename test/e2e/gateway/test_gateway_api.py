@@ -17,6 +17,8 @@ BY_LABEL = {"namespaces": {"from": "Selector", "selector": {"matchLabels": {"pub
 FOR_ALL = {"namespaces": {"from": "All"}}
 OPEN = gateway(SHARED, listener(allowedRoutes=FOR_ALL))
 SHOP = route("shop/site", SHARED, "shop.test")
+BORROWER = {"group": GROUP, "kind": "Gateway", "namespace": "infra"}
+LENDS = document("ReferenceGrant", "bank/lends", {"from": [BORROWER], "to": [{"group": "", "kind": "Secret"}]})
 TWO_RULES = f"""# the shop
 apiVersion: {GROUP}/v1
 kind: HTTPRoute
@@ -186,11 +188,7 @@ def test_a_listener_chooses_among_its_own_and_lent_certificates(m):
     wait_until("each name has its certificate", lambda: {name: shown(m, name) for name in wanted} == wanted)
     assert shown(m, "bank.test") == "first.test"
     assert conditions(status(m, "gtw", SHARED))["Programmed"] == "Programmed"
-    spec = {
-        "from": [{"group": GROUP, "kind": "Gateway", "namespace": "infra"}],
-        "to": [{"group": "", "kind": "Secret"}],
-    }
-    apply(m, document("ReferenceGrant", "bank/lends", spec), team="bank")
+    apply(m, LENDS, team="bank")
     wait_until("the certificate is lent", lambda: shown(m, "bank.test") == "bank.test")
     tls = {"mode": "SIMPLE", "credentialName": "kubernetes-gateway://bank/lent"}
     server = {"port": {"number": 444, "name": "s", "protocol": "HTTPS"}, "hosts": ["bank.test"], "tls": tls}
@@ -198,6 +196,26 @@ def test_a_listener_chooses_among_its_own_and_lent_certificates(m):
     assert "Credential of another namespace" in apply(m, thief, code=INVALID)
     assert "RefNotPermitted" in weft(m, "delete", "referencegrant", "lends", "-n", "bank")
     wait_until("the certificate is taken back", lambda: shown(m, "bank.test") == "first.test")
+
+
+def test_a_lender_does_not_choose_the_clients(m):
+    for ns, name in ("bank", "lender"), ("infra", "owner"):
+        self_signed(m.control, name, f"{name}.test")
+        files = ["--cert", f"{name}.pem", "--key", f"{name}.key", "--ca", f"{name}.pem"]
+        weft(m, "credential", "create", name, "-n", ns, *files)
+    tls = {
+        "certificateRefs": [{"name": "lender", "namespace": "bank"}, {"name": "owner"}],
+        "options": {"gateway.istio.io/tls-terminate-mode": "MUTUAL"},
+    }
+    edge = gateway(SHARED, listener(443, "HTTPS", tls=tls, allowedRoutes=FOR_ALL))
+    assert "warning" not in apply(m, edge, LENDS, SHOP)
+
+    def admits(client):
+        files = ["--cert", f"{client}.pem", "--key", f"{client}.key"]
+        to = ["--resolve", f"shop.test:443:{m['edge'].ip4}", "https://shop.test/"]
+        return m.control.curl("-kf", *files, *to).returncode == 0
+
+    assert (admits("owner"), admits("lender")) == (True, False)
 
 
 @pytest.mark.with_envoy
