@@ -16,6 +16,12 @@ const char *const api_counts_query[] = {
     "service", "version", "host", "instance", "route", "status", "cause",    NULL};
 const char *const api_findings_query[] = {"last", "from", "to", NULL};
 
+static void reply(struct api_call *c, struct traffic_query *q)
+{
+    q->own = c->caller.reads_own ? c->caller.namespaces : STR_NONE;
+    traffic_reply(c->api->traffic, c->r, q);
+}
+
 void api_traffic(struct api_call *c)
 {
     struct traffic_query q = {.kind = TRAFFIC_EDGES};
@@ -30,7 +36,7 @@ void api_traffic(struct api_call *c)
             return;
         }
     }
-    traffic_reply(c->api->traffic, c->r, &q);
+    reply(c, &q);
 }
 
 void api_traffic_counts(struct api_call *c)
@@ -41,7 +47,7 @@ void api_traffic_counts(struct api_call *c)
     if (counts_query_read(c->r, &c->arena, &q.counts, &err))
         reply_problem(c->r, 400, "Bad Request", err.text);
     else
-        traffic_reply(c->api->traffic, c->r, &q);
+        reply(c, &q);
 }
 
 void api_traffic_findings(struct api_call *c)
@@ -52,7 +58,7 @@ void api_traffic_findings(struct api_call *c)
     if (time_range_read(c->r, &c->arena, &q.counts.range, &err))
         reply_problem(c->r, 400, "Bad Request", err.text);
     else
-        traffic_reply(c->api->traffic, c->r, &q);
+        reply(c, &q);
 }
 
 static void on_gone(struct serve_request *r)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "cmd/server/state/reply.h"
+#include "cmd/server/traffic/history/scope.h"
 #include "mesh/base/duration.h"
 #include "mesh/format/protobuf.h"
 
@@ -236,15 +237,17 @@ static struct row *find_row(struct sum *s, const struct history_key *k)
 static struct use *use_of(struct sum *s, const struct history_key *k)
 {
     struct use *u = &s->uses[k->key.number];
+    const struct history_key *seen;
 
     if (u->is_known)
         return u;
     u->is_known = true;
     u->is_repeat = !s->query->wants_destination && history_is_repeat(s->history, k);
-    if (!is_wanted(s->query, k) || (u->is_repeat && !can_match_ends(s->query)))
+    seen = scope_key(s->query->scope, k, &s->arena);
+    if (!seen || !is_wanted(s->query, seen) || (u->is_repeat && !can_match_ends(s->query)))
         return u;
-    u->row = find_row(s, k);
-    u->cause = k->name.cause;
+    u->row = find_row(s, seen);
+    u->cause = seen->name.cause;
     u->row->open_now += u->is_repeat ? 0 : k->open;
     u->row->waiting_now += u->is_repeat ? 0 : k->waiting;
     return u;

@@ -18,6 +18,7 @@
 #define COUNTS_POINTS_MAX 360
 
 struct serve_request;
+struct traffic_scope;
 
 struct time_range {
     int64_t from_ms, to_ms;
@@ -31,6 +32,7 @@ struct counts_query {
     bool wants_destination;
     int64_t step_ms; /* 0: no series */
     size_t limit;
+    const struct traffic_scope *scope; /* NULL: all calls */
 };
 
 int time_range_read(const struct serve_request *r, struct arena *a, struct time_range *out,

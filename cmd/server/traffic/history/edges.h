@@ -18,9 +18,12 @@
  * If exceeded: Further ones are counted as `other`. */
 #define EDGES_STRANGERS_MAX 500u
 
+struct traffic_scope;
+
 struct edges_filter {
     struct str ns, name; /* of either end; empty: any */
     bool with_history;
+    const struct traffic_scope *scope; /* NULL: all calls */
 };
 
 /* Write an object for each edge. Returns false if some were left out. */

@@ -157,6 +157,31 @@ TEST(a_reader_of_its_own_namespaces_reads_nothing_of_others)
     server_close(&m);
 }
 
+TEST(a_shared_host_shows_only_the_own_services)
+{
+    const struct api_caller reader = {.namespaces = STR("shop"), .reads_own = true};
+    static const char *const rows[][2] = {
+        {"{\"services\":[\"shop/web\"],\"notes\":[\"a\"]}",
+         "{\"services\":[\"shop/web\"],\"notes\":[\"a\"]}"},
+        {"{\"name\":\"h\",\"namespace\":\"bank\",\"services\":[\"bank/a\",\"shop/web\"],"
+         "\"withdrawn\":[{\"name\":\"bank/a\"}],\"problems\":[\"bank/a is unhealthy\"]}",
+         "{\"name\":\"h\",\"namespace\":\"\",\"services\":[\"shop/web\"],\"withdrawn\":[]}"},
+        {"{\"grants\":[\"shop/*\",\"bank/*\"],\"unlisted\":\"bank\"}", "{\"grants\":[\"shop/*\"]}"},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct buf out;
+        struct json_writer w = json_writer(&out);
+
+        buf_init(&out, SIZE_MAX);
+        json_object(&w, NULL);
+        read_access_write_host(&reader, str_from(rows[i][0]), &w);
+        json_end(&w);
+        CHECK_STR(buf_str(&out), rows[i][1]);
+        buf_done(&out);
+    }
+}
+
 TEST(reading_is_limited_only_to_named_namespaces)
 {
     static const char *const bad[] = {
