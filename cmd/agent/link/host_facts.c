@@ -1,6 +1,7 @@
 #include "cmd/agent/link/host_facts.h"
 
 #include "mesh/os/sockdiag.h"
+#include "mesh/schema/service_name.h"
 
 struct search {
     const struct self *self;
@@ -33,6 +34,32 @@ static bool is_repeated(const struct self *self, size_t index)
     return false;
 }
 
+/* Would the socket of its application be listed? Nomad's ports may be forwarded without one. */
+static bool needs_socket(const struct self *self, const struct local_service *s)
+{
+    return s->app.family > ADDR_SOCKET && s->app.port > 0 && !s->is_gateway && s->consul.n == 0 &&
+           (s->finds_address || addr_is_loopback(&s->app) || addr_same_ip(&s->app, &self->address));
+}
+
+static void write_not_listening(const struct search *search, struct json_writer *w)
+{
+    const struct self *self = search->self;
+    struct buf name;
+
+    buf_init(&name, SIZE_MAX);
+    json_array(w, "notListening");
+    for (size_t i = 0; i < self->service_count; i++) {
+        if (search->inodes[i] > 0 || !needs_socket(self, &self->services[i]) ||
+            is_repeated(self, i))
+            continue;
+        buf_clear(&name);
+        service_name_print(&self->services[i], &name);
+        json_str(w, NULL, buf_str(&name));
+    }
+    json_end(w);
+    buf_done(&name);
+}
+
 static void write_sockets(const struct self *self, struct json_writer *w)
 {
     struct search search = {.self = self};
@@ -56,6 +83,7 @@ static void write_sockets(const struct self *self, struct json_writer *w)
             json_uint(w, NULL, search.inodes[i]);
         }
         json_end(w);
+        write_not_listening(&search, w);
     }
     sockdiag_close(&table);
     arena_done(&a);

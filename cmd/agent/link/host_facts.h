@@ -10,5 +10,6 @@
 #include "mesh/schema/model.h"
 
 /* Write the object "facts". It has "locality", and "sockets" with an inode under "NAMESPACE/NAME
- * INSTANCE" of each service whose application listens. */
+ * INSTANCE" of each service whose application listens. "notListening" names the services whose
+ * application should have a socket on this host, and has none. */
 void host_facts_write(const struct self *self, struct json_writer *w);
