@@ -1,12 +1,14 @@
 // Chooses the view by the address, keeps it loaded while the tab is visible, and shows the states
 // that all views share: loading, stale and failed.
 import { showEntry } from "./entry/start.js";
-import { ended, get, getRecent } from "./lib/api.js";
+import { ended, get } from "./lib/api.js";
 import { h, patch } from "./lib/dom.js";
-import { clock, sentence } from "./lib/format.js";
+import { rememberFocus } from "./lib/focus.js";
+import { moment, sentence } from "./lib/format.js";
 import { problemsOf } from "./lib/problems.js";
 import { page, segments } from "./lib/route.js";
-import { caller } from "./lib/session.js";
+import { caller, mayOpen } from "./lib/session.js";
+import { loadStatus } from "./lib/status.js";
 import { button, empty, header, link, linkButton, notice } from "./parts/blocks.js";
 import { explainError } from "./parts/errors.js";
 import { sidebar } from "./parts/shell.js";
@@ -32,10 +34,16 @@ const missingView = {
   render: () => [header("Not found"), empty("unknown", "The console has no such view", "Check the address.", linkButton("#/map", "Open the map"))],
 };
 
+/** @param {string} title */
+function closedView(title) {
+  const text = `Your credential is limited to ${caller.namespaces?.join(", ")}.`;
+  return [header(title), h("div", { class: "card" }, empty("lock", "This view shows the whole mesh", text, linkButton("#/map", "Open the map")))];
+}
+
 const side = h("aside", { class: "sidebar" });
 const main = h("main", { tabindex: -1 });
 
-/** @type {{view: View, section: string, key: number, loadedAt?: number, error?: unknown, loads: number}} */
+/** @type {{view: View, section: string, key: number, loadedAt?: number, error?: unknown, loads: number, refocus?: () => void}} */
 let shown = { view: missingView, section: "", key: 0, loads: 0 };
 let summary = { problems: 0, mesh: "", isCopy: false };
 let timer = 0;
@@ -51,9 +59,9 @@ function content() {
   const { view, loadedAt, error } = shown;
   const { title, detail, remedy } = explainError(error);
   if (loadedAt) {
-    const stale = Boolean(error) && notice("warn", title, `What you see is from ${clock(loadedAt)}. ${remedy} `, h("span", { class: "muted" }, detail));
+    const stale = Boolean(error) && notice("warn", title, `What you see is from ${moment(loadedAt)}. ${remedy} `, h("span", { class: "muted" }, detail));
     const copy = summary.isCopy && notice("warn", "This server cannot follow etcd.", "It shows its last copy, and cannot change anything. See ", link("#/servers", "Servers"), ".");
-    return [h("div", { role: "alert", class: "stale", "data-key": "stale" }, stale || copy), view.render()];
+    return [h("div", { role: "alert", class: "stale", "data-key": "stale" }, stale || copy), mayOpen(location.hash) ? view.render() : closedView(view.title)];
   }
   if (error) return failure(error);
   return [header(view.title), h("div", { class: "card loading", role: "status", "data-key": "loading" }, "Loading…")];
@@ -61,6 +69,7 @@ function content() {
 
 function draw() {
   const state = shown.error ? (shown.loadedAt ? "stale" : "failed") : shown.loadedAt ? "ready" : "loading";
+  const refocus = rememberFocus();
   patch(side, sidebar(shown.section, summary.problems, summary.mesh));
   const show = (/** @type {string} */ name, /** @type {Child} */ children) =>
     patch(main, h("div", { class: "view", "data-key": shown.key, "data-state": name }, children));
@@ -70,6 +79,7 @@ function draw() {
     show("failed", failure(error));
     reportError(error);
   }
+  refocus();
 }
 
 async function load() {
@@ -80,7 +90,7 @@ async function load() {
   if (ended.signal.aborted) return;
   try {
     if (!caller.name) Object.assign(caller, await get("/v1/whoami"));
-    await mine.view.load();
+    if (mayOpen(location.hash)) await mine.view.load();
   } catch (caught) {
     error = caught;
   }
@@ -89,18 +99,19 @@ async function load() {
   const pause = error ? RETRY_MS : mine.view.every;
   if (pause) timer = setTimeout(() => document.hidden || load(), pause);
   draw();
+  mine.refocus?.();
+  mine.refocus = undefined;
   if (mine.key === 1 && number === 1) performance.mark("drawn");
   loadSummary();
   loadViews().catch(() => {}); // a view that needs them reports it
 }
 
 async function loadSummary() {
-  /** @type {Status | undefined} */
-  const status = await getRecent("/v1/status", STATUS_MS).catch(() => {}); // the view reports a lost server
+  const status = await loadStatus(STATUS_MS).catch(() => {}); // the view reports a lost server
   if (!status) return;
   const fresh = {
     problems: problemsOf(status).filter((problem) => problem.tone === "bad").length + (status.traffic ?? []).filter((finding) => finding.causedBy === undefined).length,
-    mesh: status.trustDomain,
+    mesh: status.trustDomain ?? "",
     isCopy: status.servers?.some((server) => server.self && server.state === "stale") ?? false,
   };
   if (JSON.stringify(fresh) === JSON.stringify(summary)) return;
@@ -140,8 +151,10 @@ export function run() {
   const skip = h("button", { type: "button", class: "button skip", onclick: () => main.focus() }, "Skip to the view");
   document.body.replaceChildren(h("div", { class: "shell" }, skip, side, main));
   ended.signal.addEventListener("abort", () => showEntry("The session has ended", sentence(String(ended.signal.reason))));
-  addEventListener("hashchange", () => {
+  addEventListener("hashchange", ({ oldURL, newURL }) => {
+    const refocus = rememberFocus();
     open();
+    if (oldURL.split("?")[0] === newURL.split("?")[0]) shown.refocus = refocus; // a filter or a range has changed
     main.focus({ preventScroll: true });
     scrollTo(0, 0);
   });

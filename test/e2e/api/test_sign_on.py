@@ -18,7 +18,7 @@ from npm import browser_modules, npm_modules  # noqa: F401 (fixtures)
 PAGES = (ROOT / "docs/guides/providers.md").read_text() + (ROOT / "docs/guides/sign-on.md").read_text()
 PEOPLE = [
     {"when": [{"claim": ["groups"], "values": ["sre"]}], "nameClaim": ["email"], "role": "admin"},
-    {"when": [{"claim": ["groups"], "values": ["store"]}], "role": "edit", "namespaces": ["store"]},
+    {"when": [{"claim": ["groups"], "values": ["store"]}], "role": "edit", "namespaces": ["store"], "readOwn": True},
 ]
 
 
@@ -295,6 +295,39 @@ def test_a_person_logs_in_by_browser_and_opens_the_console(m, company, browser_m
     assert "corp/bob, role edit in store" in result(login)[1] and "context is prod" in login.text()
     assert "revoked its credential" in must(company.weft("logout"))
     assert re.search(r"corp/bob +\w+ +edit +revoked", must(m.control.weft("operator", "list")))
+
+
+def test_the_console_ends_with_a_login_and_resumes_after_the_next(m, company, browser_modules):  # noqa: F811
+    def log_in():
+        login, found = company.begin(URL, m.address, "--provider", "corp", "--name", "team")
+        company.answer(found[1], "bob")
+        assert result(login)[0] == 0
+        return Console(company.laptop, "--port", 15090, env=company.env)
+
+    head = "apiVersion: security.istio.io/v1\nkind: PeerAuthentication\n"
+    draft = head + "metadata: {name: sso, namespace: store}\nspec: {}\n"
+    console, browser = log_in(), Browser(company.laptop, browser_modules)
+    tab = browser.tab().sign_in(console.link)
+    tab.sees("edit in store", ".account")
+    tab.show("#/editor")
+    tab.fill("textarea", draft)
+    tab.sees("valid", ".card-head")
+    must(company.weft("logout"))
+    tab.press_button("Preview")
+    tab.sees("The session has ended", "#entry")
+    console.stop()
+
+    console = log_in()
+    tab.sign_in(console.link)
+    assert tab.evaluate("document.querySelector('textarea').value") == draft
+    tab.press_button("Preview")
+    tab.press_button("Apply…")
+    tab.press_button("Apply", "dialog")
+    tab.sees("apply by corp/bob")
+    assert tab.errors() == []
+    browser.close()
+    console.stop()
+    must(company.weft("logout"))
 
 
 def test_a_person_without_a_role_learns_why(m, company):

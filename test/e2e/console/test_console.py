@@ -1,6 +1,5 @@
 """The console in Chromium, against the bookshop of the demo."""
 
-import contextlib
 import json
 import re
 import shlex
@@ -11,7 +10,7 @@ from browser import Browser, Console
 from conftest import APP
 from fixtures import gateway_routes as gw
 from fixtures.api import credential
-from fixtures.console import inspect
+from fixtures.console import inspect, signed_in
 from mesh import PYTHON, ROOT, Mesh, binary, wait_until
 from npm import browser_modules  # noqa: F401
 from servers import Servers
@@ -55,21 +54,6 @@ def shop(browser_modules):  # noqa: F811
         )
         yield m
         m.browser.close()
-
-
-@contextlib.contextmanager
-def signed_in(m, name, role="admin", **more):
-    """A tab on the laptop. No script of it may fail, and it may load nothing from elsewhere."""
-    console = Console(m["laptop"], env={"WEFT_TOKEN": credential(m, name, role, **more)})
-    tab = m.browser.tab().sign_in(console.link)
-    tab.console = console
-    yield tab
-    assert tab.errors() == []
-    assert [
-        url for url in tab.requests() if not url.startswith(console.origin + "/") or "planted" in url.split("/")[-1:]
-    ] == []
-    tab.close()
-    console.stop()
 
 
 @pytest.fixture(scope="module")
@@ -584,7 +568,7 @@ def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
     admin.sees("No other host serves default/reviews in version v2", "dialog")
     admin.press_button("Cancel", "dialog")
 
-    spare = shop.host("spare").service("extra", 9080)
+    spare = shop.host("spare").service("extra", 9080).app("extra", 9080, APP)
     joining = spare.start("join", binary(), "join", "--name", "spare", token)
     wait_until("the host waits", lambda: host()["state"] == "pending")
     admin.show("#/hosts/spare")
@@ -607,7 +591,7 @@ def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
     assert "weft undrain" not in admin.text("main")
     admin.press_button("End the drain")
     admin.press_button("End the drain", "dialog")
-    admin.sees("serving", "main .list")
+    admin.wait("main .list .good:text-is('serving')")
     assert host()["withdrawn"] == []
     spare.agent.kill()
     admin.show("#/map")

@@ -99,6 +99,28 @@ def test_an_incident_that_is_over_opens_at_its_own_time(tab):
     assert column(tab, "Failing calls", "Call") == ["web.shop → index.search"]
 
 
+def test_a_period_with_an_incident_has_one_verdict_however_few_of_its_calls_failed(tab):
+    period = f"from={tab.model.ended_at[0] - 86400}&to={tab.model.ended_at[1]}"
+    real = tab.model.counts
+
+    def counts(query):
+        answer = real(query)
+        return {**answer, "rows": [{**row, "failed": min(row["failed"], 1)} for row in answer["rows"]]}
+
+    tab.model.counts = counts
+    try:
+        tab.show(f"#/services/search/index?{period}")
+        tab.sees("index.search", ".finding")
+        assert tab.count("h1 .badge") == tab.count("h1 .badge.bad") == 1
+        tab.show(f"#/services?{period}&q=index.search")
+        assert tab.count("td[data-title=State] .bad") == 1
+        tab.show(f"#/map?{period}&namespace=search")
+        assert tab.count(".finding") > 0 and tab.count(".card-head .good") == 0
+    finally:
+        del tab.model.counts
+        tab.model.answers.clear()
+
+
 def test_a_range_before_the_history_is_no_all_clear(tab):
     tab.show("#/map?from=1000&to=2000")
     tab.sees("Nothing was recorded in this range", "main")
@@ -219,6 +241,7 @@ def test_a_phone_shows_the_cause_and_every_number_without_scrolling_sideways(tab
         assert in_view(tab, ".cause") > 0
         assert tab.evaluate("[...document.querySelectorAll('.scrolls')].every((e) => e.scrollWidth <= e.clientWidth)")
         inspect(tab, f"phone {theme} {address}")
+        assert tab.count("td a[href^='#/requests?'] >> visible=true") > 0
     tab.theme("light")
     tab.resize(1440, 900)
 

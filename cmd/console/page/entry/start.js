@@ -25,6 +25,8 @@ export function showEntry(title, reason) {
     document.getElementById(id)?.replaceChildren(text);
   }
   document.getElementById("entry-help")?.removeAttribute("hidden");
+  if (location.protocol === "https:") entry.querySelector("pre")?.replaceChildren("weft console --direct");
+  entry.focus();
 }
 
 export async function signOut() {

@@ -36,6 +36,35 @@ export function parsePolicy(policy) {
   return name ? { document: `AuthorizationPolicy ${namespace}/${name}`, rule: Number(rule) + 1 } : undefined;
 }
 
+/** A rule of a policy in an agent's text. */
+export const POLICY_NAME = /((?:rbac_access_denied_matched_policy\[)?ns\[[^\]]+\]-policy\[[^\]]+\]-rule\[\d+\]\]?)/;
+
+/** An agent's text, with the rules of policies named as the console does. @param {string} text */
+export function namePolicies(text) {
+  return text.split(POLICY_NAME).map((part) => {
+    const policy = parsePolicy(part);
+    return policy ? `${policy.document}, rule ${policy.rule}` : part;
+  }).join("");
+}
+
+/** Agents call a rule of an HTTPRoute or a GRPCRoute NAMESPACE.NAME.INDEX. Rules count from 1. @param {string} rule */
+export function parseRouteRule(rule) {
+  const [, namespace, name, index] = rule.match(/^([^.]+)\.(.+)\.(\d+)$/) ?? [];
+  return name ? { namespace, name, rule: Number(index) + 1 } : undefined;
+}
+
+/** The place of such a rule, if one of the documents has it. @param {string} rule @param {MeshDocument[]} all */
+export function findRouteRule(rule, all) {
+  const wanted = parseRouteRule(rule);
+  const d = wanted && all.find(({ kind, metadata }) => ["HTTPRoute", "GRPCRoute"].includes(kind) && metadata.namespace === wanted.namespace && metadata.name === wanted.name);
+  return d && { document: `${d.kind} ${wanted.namespace}/${wanted.name}`, rule: wanted.rule };
+}
+
+/** The conditions of a document of the Gateway API, with those of its listeners or parents. @param {Conditioned} status @returns {Condition[]} */
+export function conditionsOf({ conditions = [], listeners = [], parents = [] }) {
+  return [...conditions, ...[...listeners, ...parents].flatMap(conditionsOf)];
+}
+
 /** The service that a hop names, if it is one of the mesh. @param {string} name @returns {Party | undefined} */
 export function parseService(name) {
   const [, service, namespace] = name.match(/^([^.]+)\.([^.]+)\.svc\./) ?? [];

@@ -80,9 +80,13 @@ function failureOf(calls, { failed, refused }) {
 }
 
 /** Red is for what fails now, and amber for what has failed in the range or what the server has found. @param {Flow} flow @returns {Verdict} */
-export function judge({ rate: now, total, tcp, open, waiting, findings = [], failingParts }) {
+export function judge({ rate: now, total, tcp, open, waiting, findings = [], failingParts, isPast, isService }) {
   const has = (/** @type {string} */ kind) => findings.some((finding) => finding.kind === kind);
-  const other = findings.find(({ kind }) => kind !== "failing" && kind !== "waiting");
+  // An incident of a service says nothing about those of its edges that have no such calls.
+  /** @type {Record<string, boolean>} */
+  const isSpared = { failing: total.failed + total.refused === 0, waiting: true };
+  const own = findings.filter(({ kind }) => isService || !isSpared[kind]);
+  const other = own.find(({ severity }) => severity === "error") ?? own[0];
   const state = now.requests > 0 || open > 0 || waiting > 0 ? "ok" : "idle";
   const [failure, earlier] = [failureOf(now.requests, now), failureOf(total.calls, total)];
   if (failure) return failure;
@@ -90,7 +94,8 @@ export function judge({ rate: now, total, tcp, open, waiting, findings = [], fai
   if (has("connections")) return { state: "failing", tone: "bad", text: FINDING_WORDS.connections };
   if (failingParts) return { state: "failing", tone: "bad", text: `${plural(failingParts, "edge")} failing` };
   if (has("failing") && state === "idle" && earlier) return earlier; // its calls are rare
-  if (other) return { state, tone: "warn", text: FINDING_WORDS[other.kind] ?? other.kind };
+  if (isPast && other?.severity === "error") return { state: "failing", tone: "bad", text: FINDING_WORDS[other.kind] ?? other.kind };
+  if (other && (other.kind !== "failing" || !earlier)) return { state, tone: "warn", text: FINDING_WORDS[other.kind] ?? other.kind };
   if (earlier) return { state, tone: "warn", text: `${earlier.text} earlier`, brief: "failed earlier" };
   if (total.calls > 0 && total.clientErrors === total.calls) return { state, tone: "warn", text: "only 4xx" };
   if (waiting > 0) return { state, tone: "info", text: `${count(waiting)} waiting` };
@@ -103,9 +108,10 @@ export function isVictim({ findings = [] }) {
   return findings.length > 0 && findings.every((finding) => finding.causedBy !== undefined);
 }
 
-/** All calls of one service. It fails if one of them does, however small. @param {Flow[]} flows @returns {Flow} */
-export function serviceFlow(flows) {
-  return { ...sumFlows(flows), failingParts: flows.filter((flow) => judge(flow).tone === "bad").length, findings: flows.flatMap((flow) => flow.findings ?? []) };
+/** All calls of one service. It fails if one of them does, however small. @param {Flow[]} flows @param {TrafficFinding[]} findings those in force about it @param {TimeRange} range @returns {Flow} */
+export function serviceFlow(flows, findings, range) {
+  const failingParts = flows.filter((flow) => judge(flow).tone === "bad").length;
+  return { ...sumFlows(flows), isService: true, isPast: !range.isLive, failingParts, findings };
 }
 
 /** A number by which the worst come first: by state, then causes before victims, and then by the calls that are affected. @param {Flow} flow */
@@ -137,6 +143,12 @@ export function idOf(party) {
 export function nameOf(party) {
   const isShort = !party.namespace || party.namespace === "default" || party.name.includes(".");
   return isShort ? party.name : `${party.name}.${party.namespace}`;
+}
+
+/** SERVICE[:PORT]; more than one colon is an IPv6 address. @param {string} text @returns {[string, string | undefined]} */
+export function splitPort(text) {
+  const [, service, port] = text.match(/^([^:]+|\[.+\]):(\d+)$/) ?? [];
+  return [service ?? text, port];
 }
 
 /** The filter of /v1/requests that selects the calls to a service. @param {Party} party */

@@ -46,21 +46,29 @@ export function atMost(ms) {
   return duration(ms).replace(/^\d/, "≤\u202f$&");
 }
 
-/** @param {string | number} time */
+/** All times are in UTC, like those in the server's texts and in documents. @param {string | number} time */
 export function clock(time) {
-  return new Date(time).toLocaleTimeString("en-GB");
+  return new Date(time).toLocaleTimeString("en-GB", { timeZone: "UTC" });
 }
 
-/** A time of day, with its date unless that is the date of `day`. @param {string | number} time @param {string | number} [day] */
-export function moment(time, day = Date.now()) {
-  const at = new Date(time);
-  const date = at.toDateString() === new Date(day).toDateString() ? "" : `${at.toLocaleDateString("en-GB", { day: "numeric", month: "short" })} `;
-  return date + clock(time);
+/** @param {string | number} time */
+export function date(time) {
+  return new Date(time).toLocaleDateString("en-GB", { day: "numeric", month: "short", timeZone: "UTC" });
+}
+
+/** A time of day, with its date unless that is the date of `day`. @param {string | number} time @param {string | number} day */
+function dated(time, day) {
+  return date(time) === date(day) ? clock(time) : `${date(time)} ${clock(time)}`;
+}
+
+/** @param {string | number} time */
+export function moment(time) {
+  return `${dated(time, Date.now())} UTC`;
 }
 
 /** @param {string | number} from @param {string | number} to */
 export function span(from, to) {
-  return `${moment(from)} to ${moment(to, from)}`;
+  return `${dated(from, Date.now())} to ${dated(to, from)} UTC`;
 }
 
 /** "5 minutes ago", "in 3 days". @param {string} time */

@@ -1,5 +1,6 @@
 // The problems of a mesh with their remedies, from /v1/status, as `weft status` lists them.
 import { commandLine, relative, sentence } from "./format.js";
+import { stoppedOf } from "./status.js";
 
 /** How the server's conditions look. Those that usually pass by themselves are yellow. @type {Record<string, [Tone, string]>} */
 const CONDITIONS = {
@@ -8,7 +9,9 @@ const CONDITIONS = {
 };
 
 /** @param {Host} host @returns {[Tone, string]} */
-export function conditionOf({ verdict: { well, condition, reasons }, withdrawn }) {
+export function conditionOf(host) {
+  const { verdict: { well, condition, reasons }, withdrawn } = host;
+  if (condition === "ok" && stoppedOf(host).length > 0) return ["bad", stoppedOf(host).length < host.services.length ? "partly serving" : "not serving"];
   if (condition === "ok" && withdrawn.some((w) => w.reason !== "standby")) return ["warn", "withdrawn"];
   if (condition === "away" && reasons.includes("new")) return ["bad", "new, not connected"];
   return CONDITIONS[condition] ?? [well ? "plain" : "bad", condition];
@@ -42,6 +45,7 @@ export function problemsOfHost(host) {
     add("info", `A drain of ${service[0] ?? "all its services"} began ${relative(since)}`,
       `An administrator can end the drain on the host's page, or with ${commandLine(["host", "undrain", host.name, ...service])}`);
   }
+  for (const key of stoppedOf(host)) add("warn", `No program listens at the port of ${key}`, "Start it, or drain the service.");
   if (condition === "pending") add("info", "This host awaits approval", `An administrator can approve it on its page, or with ${commandLine(["host", "approve", host.name])}`);
   if (condition === "off") add("info", "Its machine was shut down", `If it is gone for good: ${commandLine(["host", "remove", host.name])}`);
   if (reasons.includes("unknown")) {
@@ -69,7 +73,7 @@ export function problemsOfHost(host) {
   return found.map((problem) => ({ ...problem, where: host.name, host: host.name }));
 }
 
-/** The most severe come first. @param {Status} status @returns {Problem[]} */
+/** The most severe come first. @param {MeshState} status @returns {Problem[]} */
 export function problemsOf(status) {
   const order = ["bad", "warn", "info"];
   const own = reported(status).map((problem) => ({ ...problem, where: "server" }));

@@ -5,7 +5,7 @@ import { path, withQuery } from "./api.js";
 export const page = { redraw() {}, reload() {} };
 
 export function segments() {
-  return location.hash.split("?")[0].split("/").slice(1).map(decodeURIComponent);
+  return location.hash.split("?")[0].replace(/\/+$/, "").split("/").slice(1).map(decodeURIComponent);
 }
 
 export function parameters() {

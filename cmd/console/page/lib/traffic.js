@@ -1,8 +1,10 @@
 // Loads the traffic of a time range. /v1/traffic has the present, and /v1/traffic/counts the range.
 import { get } from "./api.js";
 import { groupBy, idOf, NO_TOTALS, sumFlows } from "./flow.js";
+import { loadStatus, stoppedOf } from "./status.js";
 
 const POINTS = 60;
+const STATUS_MS = 15000;
 const MOST_ROWS = 20000;
 /** The server's limit for rows with a series. */
 const MOST_PLOTS = 200;
@@ -45,6 +47,18 @@ export function findingsInForce(findings, range) {
   return findings.items.filter((finding) => finding.active || !range.isLive);
 }
 
+/** By the id of each service that a finding names, as the one called or as the caller. @param {TrafficFinding[]} findings */
+export function findingsByService(findings) {
+  const ends = findings.flatMap((finding) => [finding.service, finding.caller].flatMap((party) => (party ? [{ id: idOf(party), finding }] : [])));
+  return new Map([...groupBy(ends, (end) => end.id)].map(([id, group]) => [id, [...new Set(group.map((end) => end.finding))]]));
+}
+
+/** The server counts an instance as serving until a health check fails. @param {MeshService[]} services @param {Host[]} hosts */
+function withoutStopped(services, hosts) {
+  const stopped = groupBy(hosts.flatMap(stoppedOf), (key) => key.split("@")[0]);
+  return services.map((s) => ({ ...s, serving: Math.max(0, s.serving - (stopped.get(countsFilter(s))?.length ?? 0)) }));
+}
+
 /** @param {{from: Party, to: Party}} call */
 function pairOf({ from, to }) {
   return `${idOf(from)} ${idOf(to)}`;
@@ -82,8 +96,8 @@ export function joinCalls(edges, rows, findings, range, period) {
  * @returns {Promise<MeshTraffic>}
  */
 export async function loadTraffic(range, { namespace, focus }, mostPlots) {
-  /** @type {[Traffic, Findings]} */
-  const [traffic, findings] = await Promise.all([get("/v1/traffic", { namespace, service: focus }), loadFindings(range)]);
+  /** @type {[Traffic, Findings, MeshState]} */
+  const [traffic, findings, status] = await Promise.all([get("/v1/traffic", { namespace, service: focus }), loadFindings(range), loadStatus(STATUS_MS)]);
   const name = focus && countsFilter({ namespace, name: focus });
   const load = (/** @type {Period | undefined} */ history) =>
     Promise.all((name ? [{ service: name }, { caller: name }] : [{}]).map((filter) => loadCounts(range, { by: "caller,service", ...filter }, history)));
@@ -96,7 +110,7 @@ export async function loadTraffic(range, { namespace, focus }, mostPlots) {
     findings,
     period: counts[0],
     since: traffic.since,
-    services: traffic.services,
+    services: withoutStopped(traffic.services, status.hosts),
     calls: joinCalls(traffic.edges, rows, findingsInForce(findings, range), range, counts[0]),
     silent: range.isLive ? traffic.silent : [],
     silentServers: range.isLive ? traffic.silentServers : [],

@@ -1,8 +1,9 @@
 // The top of the first screen: the incidents, and the calls that fail.
 import { h } from "../lib/dom.js";
 import { judge, nameOf, requestFilter } from "../lib/flow.js";
-import { count, cut, moment } from "../lib/format.js";
+import { count, cut, span } from "../lib/format.js";
 import { parameters, setParameters, to } from "../lib/route.js";
+import { mayOpen } from "../lib/session.js";
 import { countsFilter, isUnknown } from "../lib/traffic.js";
 import { button, card, link, notice, table } from "../parts/blocks.js";
 import { causesOf, findingRow, problemRow } from "../parts/findings.js";
@@ -15,7 +16,7 @@ const FIRST_CALLS = 10;
 /** @param {Call} call */
 function callLink({ from, to: callee }) {
   const href = callee.namespace ? to.service(callee, { caller: countsFilter(from) }) : to.requests({ caller: from.name, failed: true });
-  return h("a", { href, title: `${nameOf(from)} → ${nameOf(callee)}` }, h("span", { class: "muted" }, `${cut(nameOf(from), 26)} → `), h("wbr"), cut(nameOf(callee), 26));
+  return h(mayOpen(href) ? "a" : "span", { href: mayOpen(href) && href, title: `${nameOf(from)} → ${nameOf(callee)}` }, h("span", { class: "muted" }, `${cut(nameOf(from), 26)} → `), h("wbr"), cut(nameOf(callee), 26));
 }
 
 /** @param {Call} call */
@@ -32,8 +33,8 @@ function failingCard({ range, period }, calls) {
     { title: "Call", class: "call", cell: callLink, order: (call) => nameOf(call.to) },
     { title: range.isLive ? "Last 15 s" : "State", cell: (call) => stateBadge(call.flow) },
     { title: "Failures", class: "numeric minor", cell: (call) => count(failures(call)), order: failures },
-    { title: "Open", class: "minor", cell: requestsLink },
   ];
+  if (mayOpen(to.requests())) columns.push({ title: "Open", cell: requestsLink });
   return calls.length > 0 && card("Failing calls", table("Failing calls", columns, calls, (call) => call.id, FIRST_CALLS), periodLabel(period));
 }
 
@@ -56,7 +57,7 @@ function findingsCard(traffic, findings, problems) {
 }
 
 /** @param {MeshTraffic} traffic @param {import("./graph.js").Scope} scope */
-function causesIn(traffic, { namespace, focus }) {
+export function causesIn(traffic, { namespace, focus }) {
   const isInScope = (/** @type {Party | undefined} */ party) => (!namespace || party?.namespace === namespace) && (!focus || party?.name === focus);
   return causesOf(traffic.findings.items.filter((finding) => isInScope(finding.service) || isInScope(finding.caller)));
 }
@@ -73,5 +74,5 @@ export function attention(traffic, troubled, problems, scope) {
   if (!traffic.range.isLive && isUnknown(traffic.period)) return notice("info", "Nothing was recorded in this range.", "The server keeps at most the last 8 days.");
   const isWhole = traffic.silent.length === 0 && !traffic.silentServers?.length && traffic.findings.gaps.length === 0;
   return traffic.calls.length > 0 && notice(isWhole ? "good" : "info", isWhole ? "No incidents" : "No incidents in the calls that were reported",
-    `from ${moment(traffic.findings.from)} to ${moment(traffic.findings.to)}.`);
+    `from ${span(traffic.findings.from, traffic.findings.to)}.`);
 }

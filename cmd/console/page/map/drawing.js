@@ -7,6 +7,9 @@ import { sparkline } from "../parts/plot.js";
 import { healthOf } from "../parts/traffic.js";
 import { LABEL, STYLES } from "./layout.js";
 
+/** What the server calls all that the caller may not read. */
+const OTHER_NAMESPACES = "other namespaces";
+
 /** @typedef {{selected?: string, select(id: string): void}} Selection */
 
 /** @param {string} id @param {Point} center @param {{width: number, height: number}} size @param {Selection} selection */
@@ -37,6 +40,7 @@ export function captionOf(node) {
     return node.serving === node.instances ? ["plain", plural(node.members ?? 0, "service")] : ["warn", health];
   }
   if (node.kind === "zone") return node.failing > 0 ? ["bad", "calls fail here"] : node.instances ? [tone, health] : ["plain", "other hosts"];
+  if (node.name === OTHER_NAMESPACES) return ["plain", "hidden from your role"];
   if (node.kind in kinds) return ["plain", kinds[node.kind]];
   return tone === "good" ? [tone, `${node.kind === "gateway" ? "gateway · " : place}${health}`] : [tone, health];
 }

@@ -40,11 +40,11 @@ function aboutNode(node) {
 /** @param {GraphEdge} edge */
 function aboutEdge(edge) {
   const { from, to: callee } = edge;
-  const { state } = judge(edge.flow);
+  const { state, tone } = judge(edge.flow);
   const isFailing = state === "failing" || state === "refused";
   const caller = from.kind === "namespace" || from.kind === "unknown" ? "" : from.name;
   const filter = { service: requestFilter(callee), caller, failed: isFailing, waiting: state === "waiting" };
-  const asked = { caller: from.namespace ? `${from.namespace}/${from.name}` : from.name, service: requestFilter(callee) };
+  const asked = { caller: from.namespace ? `${from.namespace}/${from.name}` : from.name, service: requestFilter(callee), failed: isFailing || (tone === "warn" && edge.flow.total.failed + edge.flow.total.refused > 0) };
   return {
     title: `${nameOf(from)} → ${nameOf(callee)}`,
     badges: edgeBadges(edge),

@@ -3,6 +3,7 @@ import { ask } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { sentence } from "../lib/format.js";
 import { to } from "../lib/route.js";
+import { caller } from "../lib/session.js";
 import { badge, card, link, table, time } from "./blocks.js";
 
 const MOST_SHOWN = 100;
@@ -18,7 +19,8 @@ const COLUMNS = [
 ];
 
 /** A page is useful without the list, so a refusal gives none. @param {string} service @param {string[]} [hosts] @returns {Promise<Avoided[]>} */
-export function loadAvoided(service, hosts) {
+export async function loadAvoided(service, hosts) {
+  if (caller.readOwn) return [];
   return ask("/v1/requests", { avoided: true, service, hosts, limit: MOST_SHOWN }).then((found) => found.items, () => []);
 }
 

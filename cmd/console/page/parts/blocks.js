@@ -2,6 +2,7 @@
 import { h } from "../lib/dom.js";
 import { count, relative } from "../lib/format.js";
 import { parameters, setParameters } from "../lib/route.js";
+import { mayOpen } from "../lib/session.js";
 import { icon } from "./icons.js";
 
 const TABLE_ROWS = 200;
@@ -40,14 +41,14 @@ export function empty(iconName, title, text, ...more) {
   return h("div", { class: "empty" }, icon(iconName), h("p", { class: "empty-title" }, title), h("p", { class: "muted" }, text), more);
 }
 
-/** @param {string} href @param {Child[]} text */
+/** Only the text, if the caller cannot use that view. @param {string} href @param {Child[]} text */
 export function link(href, ...text) {
-  return h("a", { href }, text);
+  return mayOpen(href) ? h("a", { href }, text) : h("span", {}, text);
 }
 
-/** @param {string} href @param {Child} text */
+/** Nothing, if the caller cannot use that view. @param {string} href @param {Child} text */
 export function linkButton(href, text, kind = "") {
-  return h("a", { href, class: `button ${kind}` }, text);
+  return mayOpen(href) && h("a", { href, class: `button ${kind}` }, text);
 }
 
 /** @param {Child} text @param {() => void} onclick */
@@ -69,7 +70,7 @@ export function command(line) {
 
 /** @param {string | undefined} at */
 export function time(at) {
-  return at ? h("time", { datetime: at, title: new Date(at).toLocaleString() }, relative(at)) : "–";
+  return at ? h("time", { datetime: at, title: new Date(at).toUTCString() }, relative(at)) : "–";
 }
 
 /** Names and values; a row without a value is left out. @param {[string, Child][]} rows */
@@ -132,8 +133,8 @@ export function table(label, columns, rows, keyOf, first = TABLE_ROWS) {
 export function field(label, name, attributes = {}) {
   const input = h("input", { name, autocomplete: "off", spellcheck: "false", ...attributes });
   return attributes.type === "checkbox"
-    ? h("label", { class: "choice" }, input, label)
-    : h("label", { class: "field" }, h("span", {}, label), input);
+    ? h("label", { class: "choice", "data-key": name }, input, label)
+    : h("label", { class: "field", "data-key": name }, h("span", {}, label), input);
 }
 
 /** @param {HTMLFormElement} form @returns {Record<string, string>} */

@@ -1,10 +1,13 @@
 // The calls of one service by cause, instance, version, route, status and pair of hosts.
+import { findRouteRule } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
 import { FINDING_WORDS, groupBy, NO_TOTALS } from "../lib/flow.js";
 import { count, percent, plural, sentence } from "../lib/format.js";
 import { addressWith, to } from "../lib/route.js";
+import { mayOpen } from "../lib/session.js";
 import { loadCounts } from "../lib/traffic.js";
 import { badge, card, link, table } from "./blocks.js";
+import { withPolicies } from "./decision.js";
 import { periodLabel } from "./period.js";
 import { totalColumns } from "./traffic.js";
 
@@ -23,8 +26,8 @@ export async function loadBreakdown(range, filter, history) {
 }
 
 /** A link that narrows the page to one row. @param {string} name @param {string | undefined} value @param {string} otherwise */
-function narrowTo(name, value, otherwise) {
-  return value ? h("a", { href: addressWith({ [name]: value }), title: "Show only these calls" }, value) : h("span", { class: "muted" }, otherwise);
+function narrowTo(name, value, otherwise, text = value) {
+  return value ? h("a", { href: addressWith({ [name]: value }), title: "Show only these calls" }, text) : h("span", { class: "muted" }, otherwise);
 }
 
 /** @param {string} title @param {CountsResponse} counts @param {Column<CountsRow>[]} columns */
@@ -54,8 +57,8 @@ export function outcomesCard({ causes, causesThere, total }, requests) {
   const causeOf = (/** @type {CountsRow} */ row) => {
     if (onlyWaits(row)) return "No answer for 2 s or more.";
     const explained = row.cause ? undefined : there.get(row.status ?? "");
-    if (explained) return explained.slice(0, 3).map((one) => h("div", {}, `At the instance, ${plural(one.calls, "call")}: ${one.cause}.`));
-    return row.cause ? sentence(row.cause) : row.failed + row.clientErrors > 0 || row.tries > row.calls ? "The application answered with this status." : "–";
+    if (explained) return explained.slice(0, 3).map((one) => h("div", {}, withPolicies(`At the instance, ${plural(one.calls, "call")}: ${one.cause}.`)));
+    return row.cause ? withPolicies(sentence(row.cause)) : row.failed + row.clientErrors > 0 || row.tries > row.calls ? "The application answered with this status." : "–";
   };
   const isGood = (/** @type {CountsRow} */ row) => Number(row.calls > 0 && row.failed + row.refused + row.clientErrors === 0);
   const rows = causes.rows.toSorted((a, b) => isGood(a) - isGood(b));
@@ -67,8 +70,8 @@ export function outcomesCard({ causes, causesThere, total }, requests) {
     { title: "Status", cell: statusBadge, order: (row) => row.status ?? "" },
     { title: "Cause", class: "wraps", cell: (row) => [causeOf(row), " ", h("span", { class: "muted" }, others(row))] },
     { title: "Calls", class: "numeric shared", cell: (row) => [count(row.calls), h("span", { class: "share muted" }, percent(row.calls, total.rows[0]?.calls ?? 0))], order: (row) => row.calls },
-    { title: "Open", class: "minor", cell: (row) => link(listOf(row), "Requests") },
   ];
+  if (mayOpen(to.requests())) columns.push({ title: "Open", cell: (row) => link(listOf(row), "Requests") });
   return causes.rows.length > 0 && card("By status and cause", table("By status and cause", columns, rows, undefined, FIRST_ROWS), periodLabel(causes));
 }
 
@@ -110,8 +113,12 @@ export function instancesCard(counts, instances, findings) {
   return rows.length > 0 && card("Instances", table("Instances", columns, rows, (row) => `instance ${row.name}`, 2 * FIRST_ROWS), periodLabel(counts));
 }
 
-/** Only the tables that tell calls apart. @param {Breakdown} breakdown */
-export function detailCards({ total, versions, routes, paths }) {
+/** Only the tables that tell calls apart. @param {Breakdown} breakdown @param {MeshDocument[]} documents */
+export function detailCards({ total, versions, routes, paths }, documents) {
+  const routeName = (route = "") => {
+    const place = findRouteRule(route, documents);
+    return place ? `${place.document}, rule ${place.rule}` : route;
+  };
   const hostLink = (/** @type {string | undefined} */ name) => (name ? link(to.host(name), name) : "–");
   return [
     versions.rows.some((row) => row.version) && countsCard("By version", versions, [
@@ -119,7 +126,7 @@ export function detailCards({ total, versions, routes, paths }) {
       { title: "Share", class: "numeric", cell: (row) => percent(row.calls, total.rows[0]?.calls ?? 0), order: (row) => row.calls },
     ]),
     routes.rows.some((row) => row.route) && countsCard("By route", routes, [
-      { title: "Route", class: "wraps", cell: (row) => narrowTo("route", row.route, "Without a name"), order: (row) => row.route ?? "" },
+      { title: "Route", class: "wraps", cell: (row) => narrowTo("route", row.route, "Without a name", routeName(row.route)), order: (row) => row.route ?? "" },
     ]),
     new Set(paths.rows.map((row) => row.host)).size > 1 && countsCard("By pair of hosts", paths, [
       { title: "From", cell: (row) => hostLink(row.host), order: (row) => row.host ?? "" },

@@ -23,13 +23,16 @@ function previewAndConfirm({ title, verb, text, method, target, words, flags, ot
     isWide: true,
     otherwise,
     async prepare() {
-      preview = await change(method, withQuery(target, PREVIEW));
+      preview = await change(method, withQuery(target, PREVIEW)).catch((error) => {
+        preview = undefined; // the former one no longer holds
+        throw error;
+      });
       return preview !== undefined && changesAnything(preview);
     },
     body: () => preview && [
       h("p", {}, text(preview.revision)),
       findingList(preview.warnings),
-      preview.opensAccess && field("Let those callers in again", "openAccess", { type: "checkbox", required: true }),
+      preview.opensAccess && h("div", { "data-key": `access ${preview.revision}` }, field("Let those callers in again", "openAccess", { type: "checkbox", required: true })),
       changesAnything(preview) && field("Message for the history", "message"),
       effect(preview),
     ],

@@ -1,6 +1,7 @@
 // The confirmation before each action: what will happen, and the command that does the same.
 import { ApiError } from "../lib/api.js";
 import { h, patch } from "../lib/dom.js";
+import { rememberFocus } from "../lib/focus.js";
 import { page } from "../lib/route.js";
 import { button, command, notice, valuesOf } from "./blocks.js";
 import { findingList } from "./code.js";
@@ -14,6 +15,7 @@ import { explainError, isUndecided } from "./errors.js";
  * @property {boolean} [isDangerous]
  * @property {boolean} [isWide]
  * @property {() => Promise<boolean>} [prepare] runs first; false: there is nothing to confirm
+ * @property {() => Promise<boolean>} [renew] runs if somebody else's change came first; the default is `prepare`
  * @property {() => Child} [otherwise] what else can be done if the server refuses `prepare`
  * @property {() => Child} body what will happen, and the fields
  * @property {(values: Record<string, string>) => string} command
@@ -30,23 +32,47 @@ export function errorNotice(error, wasSent = false) {
 /** @param {Action} action */
 export async function confirm(action) {
   const form = h("form", { onsubmit: submit, oninput: draw });
-  const dialog = h("dialog", { "aria-labelledby": "dialog-title", class: action.isWide && "wide", onclose: () => dialog.remove() }, form);
+  const dialog = h("dialog", { "aria-labelledby": "dialog-title", class: action.isWide && "wide", onclose }, form);
+  const returnFocus = rememberFocus();
   /** @type {"preparing" | "ready" | "running" | "blocked" | "done"} */
   let state = action.prepare ? "preparing" : "ready";
   /** @type {() => Child} */
   let outcome = () => null;
 
+  function onclose() {
+    dialog.remove();
+    returnFocus();
+  }
+
   function draw() {
+    const refocus = rememberFocus();
     const isOver = state === "done" || state === "blocked";
     const go = h("button", { class: `button ${action.isDangerous ? "danger" : "primary"}`, disabled: state !== "ready" }, action.verb);
     patch(form, [
       h("h2", { id: "dialog-title" }, (state === "done" && action.doneTitle) || action.title),
-      h("div", { class: "dialog-body", tabindex: 0 },
-        state === "preparing" ? h("p", { class: "muted" }, "Working out what would happen…") : state !== "done" && action.body(),
-        h("div", { role: "alert", "data-key": "outcome" }, outcome())),
+      h("div", { class: "dialog-body", "data-key": "body", tabindex: 0 },
+        h("div", { role: "alert", "data-key": "outcome" }, outcome()),
+        state === "preparing" ? h("p", { class: "muted" }, "Working out what would happen…") : state !== "done" && action.body()),
       !isOver && command(action.command(valuesOf(form))),
       h("div", { class: "actions", "data-key": "actions" }, button(isOver ? "Close" : "Cancel", () => dialog.close()), !isOver && go),
     ]);
+    refocus();
+  }
+
+  /** @param {() => Promise<boolean>} preview */
+  async function prepare(preview) {
+    try {
+      state = (await preview()) ? "ready" : "blocked";
+    } catch (error) {
+      [state, outcome] = ["blocked", () => [errorNotice(error), !isUndecided(error) && action.otherwise?.()]];
+    }
+  }
+
+  /** The outcome is at the top of the body, which takes the focus so that a second Enter confirms nothing. */
+  function showOutcome() {
+    const body = /** @type {HTMLElement} */ (form.querySelector(".dialog-body"));
+    body.scrollTop = 0;
+    if (dialog.open) body.focus();
   }
 
   /** @param {Event} event */
@@ -59,9 +85,14 @@ export async function confirm(action) {
       [state, outcome] = ["done", () => result ?? null];
       if (!result) dialog.close();
     } catch (error) {
-      [state, outcome] = ["ready", () => errorNotice(error, true)];
+      const renew = error instanceof ApiError && error.status === 412 && (action.renew ?? action.prepare);
+      outcome = () => (renew ? notice("bad", "Somebody else has made a change.", "Nothing was done. This is the new preview.") : errorNotice(error, true));
+      if (renew) await prepare(renew);
+      else state = "ready";
     }
     draw();
+    draw();
+    showOutcome();
     page.reload();
   }
 
@@ -70,11 +101,7 @@ export async function confirm(action) {
   document.body.append(dialog);
   dialog.showModal();
   if (!action.prepare) return;
-  try {
-    state = (await action.prepare()) ? "ready" : "blocked";
-  } catch (error) {
-    [state, outcome] = ["blocked", () => [errorNotice(error), !isUndecided(error) && action.otherwise?.()]];
-  }
+  await prepare(action.prepare);
   draw();
   draw();
 }

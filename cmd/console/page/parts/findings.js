@@ -1,4 +1,5 @@
 // The incidents in the traffic (/v1/traffic/findings), each with a link to its numbers.
+import { namePolicies } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
 import { FINDING_WORDS, nameOf } from "../lib/flow.js";
 import { moment, plural, someOf, span } from "../lib/format.js";
@@ -25,12 +26,12 @@ export function causesOf(findings) {
 function relations({ id, causedBy, victims = [] }, all) {
   if (causedBy !== undefined) {
     const cause = all.find((other) => other.id === causedBy);
-    return cause && h("div", { class: "related" }, "Caused by ", h("a", { href: addressOf(cause) }, cause.text));
+    return cause && h("div", { class: "related" }, "Caused by ", h("a", { href: addressOf(cause) }, namePolicies(cause.text)));
   }
   const folded = all.filter((other) => id !== undefined && other.causedBy === id);
   return folded.length > 0 && h("details", { class: "related" },
     h("summary", {}, victims.length ? `Affects ${someOf(victims.map(nameOf), 4)}` : plural(folded.length, "related finding")),
-    folded.map((other) => h("div", {}, h("a", { href: addressOf(other) }, other.text))));
+    folded.map((other) => h("div", {}, h("a", { href: addressOf(other) }, namePolicies(other.text)))));
 }
 
 /** @param {TrafficFinding} finding @param {TrafficFinding[]} all has its cause and its victims @param {boolean} [withRemedy] */
@@ -42,7 +43,7 @@ export function findingRow(finding, all, withRemedy) {
   return h("li", { class: `finding ${active ? "active" : "ended"}`, "data-key": key },
     active ? badge(severity === "error" ? "bad" : "warn", FINDING_WORDS[kind] ?? kind) : badge("plain", "ended", "history"),
     h("div", {},
-      h(address ? "a" : "span", { href: address, class: "cause" }, text), " ",
+      h(address ? "a" : "span", { href: address, class: "cause" }, namePolicies(text)), " ",
       h("span", { class: "when muted" }, active ? `Since ${moment(since)}` : span(since, until),
         change && [" · after ", link(to.revision(change.revision), `revision ${change.revision}`), ` (${change.summary}) at ${moment(change.time)}`],
         instanceChange && ` · after ${instanceChange.summary}`,

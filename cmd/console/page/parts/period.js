@@ -1,14 +1,13 @@
 // Choosing a time range, and saying which time the figures really cover.
 import { h } from "../lib/dom.js";
-import { moment, plural, someOf, span } from "../lib/format.js";
+import { plural, someOf, span } from "../lib/format.js";
 import { between, PRESETS, setRange } from "../lib/range.js";
 import { isUnknown, secondsOf } from "../lib/traffic.js";
 import { notice, valuesOf } from "./blocks.js";
 
 /** The value of a datetime-local field. @param {string | undefined} seconds */
-function localTime(seconds) {
-  const time = new Date(Number(seconds) * 1000);
-  return new Date(time.getTime() - time.getTimezoneOffset() * 60000).toISOString().slice(0, 19);
+function fieldTime(seconds) {
+  return new Date(Number(seconds) * 1000).toISOString().slice(0, 19);
 }
 
 /** @param {TimeRange} range */
@@ -16,12 +15,12 @@ function fixedRangeForm({ query }) {
   const onsubmit = (/** @type {SubmitEvent & {target: HTMLFormElement}} */ event) => {
     event.preventDefault();
     const { from, to } = valuesOf(event.target);
-    const [first, last] = [Date.parse(from), Date.parse(to)].sort((a, b) => a - b);
+    const [first, last] = [Date.parse(`${from}Z`), Date.parse(`${to}Z`)].sort((a, b) => a - b);
     setRange(between(first, Math.max(last, first + 1000)));
   };
   const input = (/** @type {"from" | "to"} */ name, /** @type {string} */ label) =>
-    h("input", { type: "datetime-local", step: 1, required: true, name, "aria-label": label, value: localTime(query[name]) });
-  return h("form", { class: "actions", "data-key": "range", "aria-label": "Fixed range", onsubmit }, input("from", "From"), input("to", "To"), h("button", { class: "button" }, "Show"));
+    h("input", { type: "datetime-local", step: 1, required: true, name, "aria-label": label, value: fieldTime(query[name]) });
+  return h("form", { class: "actions", "data-key": "range", "aria-label": "Fixed range", onsubmit }, input("from", "From"), input("to", "To"), h("span", { class: "muted" }, "UTC"), h("button", { class: "button" }, "Show"));
 }
 
 /** @param {TimeRange} range */
@@ -49,6 +48,6 @@ export function coverage(range, period) {
 
 /** @param {Period} period */
 export function gapsNotice({ gaps }) {
-  const describe = (/** @type {Gap} */ gap) => `${moment(gap.from)} to ${moment(gap.to)} (${gap.host ?? "all hosts"})`;
+  const describe = (/** @type {Gap} */ gap) => `${span(gap.from, gap.to)} (${gap.host ?? "all hosts"})`;
   return gaps.length > 0 && notice("warn", `Calls may be missing in ${plural(gaps.length, "part")} of this range:`, `${someOf(gaps.map(describe), 3)}.`);
 }

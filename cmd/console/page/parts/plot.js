@@ -1,6 +1,6 @@
 // Plots of a time range, with clock times, marks for revisions, and the parts that nobody observed.
 import { h, svg } from "../lib/dom.js";
-import { count, duration, moment, percent, rate, span } from "../lib/format.js";
+import { clock, count, date, duration, moment, percent, rate, span } from "../lib/format.js";
 import { between, setRange } from "../lib/range.js";
 import { to } from "../lib/route.js";
 
@@ -8,8 +8,9 @@ import { to } from "../lib/route.js";
 
 const HEIGHT = 72;
 const TOP = 14;
-const TICK_SECONDS = [10, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400];
+const TICK_SECONDS = [10, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400, 172800];
 const MOST_TICKS = 4;
+const DAY_MS = 86400000;
 
 /** @type {Record<"calls" | "failures" | "failedShare" | "latency" | "retries" | "waiting", Series>} */
 export const SERIES = {
@@ -65,16 +66,15 @@ export function sparkline(timeline, box = { width: 120, height: 20 }) {
   return frame({ ...box, role: "img", "aria-label": label }, area(timeline, SERIES.calls, peak), failing > 0 && area(timeline, SERIES.failures, peak));
 }
 
-/** Round times of the local clock. @param {Period} period */
+/** Round times. A tick at midnight has the date. @param {Period} period */
 function ticks(period) {
   const [start, end, x] = [Date.parse(period.from), Date.parse(period.to), scaleOf(period)];
-  const everyMs = 1000 * (TICK_SECONDS.find((seconds) => seconds * 1000 * MOST_TICKS >= end - start) ?? 86400);
-  const offsetMs = new Date(start).getTimezoneOffset() * 60000;
-  const first = Math.ceil((start - offsetMs) / everyMs) * everyMs + offsetMs;
+  const everyMs = 1000 * (TICK_SECONDS.find((seconds) => seconds * 1000 * MOST_TICKS >= end - start) ?? 172800);
+  const first = Math.ceil(start / everyMs) * everyMs;
   return Array.from({ length: MOST_TICKS + 1 }, (_, i) => first + i * everyMs).filter((ms) => ms <= end).map((ms) => [
     svg("line", { class: "tick", x1: `${x(ms)}%`, x2: `${x(ms)}%`, y1: TOP, y2: TOP + HEIGHT + 3 }),
     svg("text", { x: `${x(ms)}%`, y: TOP + HEIGHT + 15, "text-anchor": x(ms) < 8 ? "start" : x(ms) > 92 ? "end" : "middle" },
-      new Date(ms).toLocaleTimeString("en-GB", { timeStyle: everyMs < 60000 ? "medium" : "short" })),
+      ms % DAY_MS === 0 ? date(ms) : clock(ms).slice(0, everyMs < 60000 ? 8 : 5)),
   ]);
 }
 

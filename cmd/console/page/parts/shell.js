@@ -5,7 +5,7 @@ import { h } from "../lib/dom.js";
 import { dropAllDrafts } from "../lib/drafts.js";
 import { person } from "../lib/format.js";
 import { to } from "../lib/route.js";
-import { caller } from "../lib/session.js";
+import { caller, mayEdit, mayOpen } from "../lib/session.js";
 import { iconButton } from "./blocks.js";
 import { confirm } from "./dialog.js";
 import { icon } from "./icons.js";
@@ -16,6 +16,11 @@ const SECTIONS = {
   Mesh: [["hosts", "Hosts", "host"], ["servers", "Servers", "server"], ["certificates", "Certificates", "lock"], ["problems", "Problems", "warn"]],
   Changes: [["history", "History", "history"], ["documents", "Documents", "document"], ["editor", "Editor", "edit"]],
 };
+
+/** @param {[string, string, string]} item */
+function isOffered([section]) {
+  return section === "editor" ? mayEdit() : mayOpen(`#/${section}`);
+}
 
 function switchTheme() {
   const root = document.documentElement;
@@ -49,7 +54,7 @@ export function sidebar(current, problems, mesh) {
       h("img", { src: "entry/icon.svg", width: 28, height: 28, alt: "" }),
       h("div", {}, h("strong", {}, "weft"), h("div", { class: "muted" }, mesh))),
     h("nav", { "aria-label": "Views" },
-      Object.entries(SECTIONS).map(([group, items]) => [h("div", { class: "nav-group" }, group), items.map(item)])),
+      Object.entries(SECTIONS).map(([group, items]) => [h("div", { class: "nav-group" }, group), items.filter(isOffered).map(item)])),
     h("div", { class: "account" },
       h("div", {}, h("strong", {}, person(caller.name)),
         h("div", { class: "muted" }, caller.name && caller.role, caller.namespaces?.length ? ` in ${caller.namespaces.join(", ")}` : "")),

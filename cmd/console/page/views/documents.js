@@ -1,11 +1,11 @@
 // The documents of the mesh, and one of them with its history.
 import { get, getYaml } from "../lib/api.js";
-import { kindOf, nameOfDocument } from "../lib/documents.js";
+import { conditionsOf, kindOf, nameOfDocument } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
-import { byText, commandLine, plural } from "../lib/format.js";
+import { byText, commandLine, plural, sentence } from "../lib/format.js";
 import { parameters, to } from "../lib/route.js";
-import { mayEdit } from "../lib/session.js";
-import { button, card, command, empty, header, link, linkButton, nothingFound, search, searched, table, time } from "../parts/blocks.js";
+import { caller, mayEdit } from "../lib/session.js";
+import { badge, button, card, command, empty, header, link, linkButton, nothingFound, search, searched, table, time } from "../parts/blocks.js";
 import { deleteDocument } from "../parts/change_actions.js";
 import { yamlBlock } from "../parts/code.js";
 import { revisionsOf } from "../parts/decision.js";
@@ -21,6 +21,18 @@ const COLUMNS = [
 ];
 
 /** @param {MeshDocument} d */
+function statusCell({ status }) {
+  if (!status) return null;
+  const conditions = conditionsOf(status);
+  const flaw = conditions.find((condition) => condition.status !== "True");
+  if (flaw) return [badge("bad", flaw.reason), h("div", { class: "muted" }, sentence(flaw.message))];
+  return conditions.length ? badge("good", status.parents ? "Accepted" : "Programmed") : badge("warn", "not attached");
+}
+
+/** Only documents of the Gateway API have one. @type {Column<MeshDocument>} */
+const STATUS_COLUMN = { title: "Status", class: "wraps", cell: statusCell };
+
+/** @param {MeshDocument} d */
 const keyOf = (d) => `${d.metadata.namespace} ${kindOf(d)} ${d.metadata.name}`;
 
 /** @returns {View} */
@@ -30,10 +42,13 @@ export function documentsView() {
 
   function render() {
     const rows = searched(all, keyOf);
-    const none = all.length ? nothingFound() : empty("document", "The mesh has no document", "Without documents, every service may call every other.");
+    const columns = all.some((d) => d.status) ? [...COLUMNS, STATUS_COLUMN] : COLUMNS;
+    const none = all.length ? nothingFound()
+      : caller.readOwn ? empty("document", "Your namespaces have no document", "Documents of other namespaces may apply to your services.")
+      : empty("document", "The mesh has no document", "Without documents, every service may call every other.");
     return [
       header("Documents", plural(all.length, "document"), search("Find a document"), mayEdit() && linkButton("#/editor", "New document", "primary")),
-      h("div", { class: "card", "data-key": "list" }, rows.length ? table("Documents", COLUMNS, rows, keyOf) : none),
+      h("div", { class: "card", "data-key": "list" }, rows.length ? table("Documents", columns, rows, keyOf) : none),
       command("weft get all --all-namespaces"),
     ];
   }

@@ -28,6 +28,11 @@ spec:
         - destination: {host: web}
       timeout: 2s`;
 
+/** The stored text without `status`, which the server computes, and which changes by itself. @param {DocumentName} d */
+async function storedText(d) {
+  return (await getYaml(d)).replace(/^status:.*\n(?:(?: .*)?\n)*/m, "");
+}
+
 /** @param {Finding} finding */
 function goToLine({ line = 1, column = 1 }) {
   const box = /** @type {HTMLTextAreaElement} */ (document.querySelector("textarea"));
@@ -107,16 +112,23 @@ export function editorView(kind, namespace, name) {
     page.redraw();
   }
 
-  /** @param {Change} preview of `text` */
-  function apply(preview) {
+  /** @param {Change} first the preview of `text` */
+  function apply(first) {
     const sent = text;
-    const changed = preview.results.filter((r) => r.result !== "unchanged");
+    let [preview, isValid] = [first, true];
+    const changed = () => preview.results.filter((r) => r.result !== "unchanged");
     confirm({
-      title: `Apply ${plural(changed.length, "document")}?`,
+      title: `Apply ${plural(changed().length, "document")}?`,
       verb: "Apply",
-      body: () => [
-        h("ul", {}, changed.map((r) => h("li", {}, `${r.kind} ${r.namespace}/${r.name} will be ${r.result}.`))),
-        effectSummary(preview),
+      async renew() {
+        [verdict, isValid] = [undefined, false];
+        preview = await change("POST", withQuery("/v1/apply", { file: FILE, ...PREVIEW }), sent);
+        [verdict, isValid] = [{ text: sent, findings: preview.warnings, preview }, true];
+        return changesAnything(preview);
+      },
+      body: () => isValid && [
+        h("ul", {}, changed().map((r) => h("li", {}, `${r.kind} ${r.namespace}/${r.name} will be ${r.result}.`))),
+        preview === first ? effectSummary(preview) : [findingList(preview.warnings), effect(preview)],
         field("Message for the history", "message"),
       ],
       command: ({ message }) => commandLine(["apply"], { file: FILE, message, "expect-revision": String(preview.revision) }),
@@ -138,7 +150,7 @@ export function editorView(kind, namespace, name) {
 
   async function discard() {
     [discarded, isEarlier] = [{ text, base }, false];
-    stored = edited ? await getYaml(edited).catch(noText).catch(() => stored) : ""; // the next load reports an error
+    stored = edited ? await storedText(edited).catch(noText).catch(() => stored) : ""; // the next load reports an error
     startFrom({ text: stored ?? "", base: stored ?? "" });
   }
 
@@ -200,13 +212,13 @@ export function editorView(kind, namespace, name) {
     every: edited && REFRESH_MS,
     async load() {
       if (stored !== undefined) {
-        stored = edited ? await getYaml(edited).catch(noText) : "";
+        stored = edited ? await storedText(edited).catch(noText) : "";
         if (text === base && stored !== base && stored) startFrom({ text: stored, base: stored });
         return;
       }
       const draft = findDraft(address);
       const earlier = edited && revision ? await earlierText(edited, revision) : undefined;
-      stored = edited ? await getYaml(edited).catch(earlier || draft ? noText : undefined) : "";
+      stored = edited ? await storedText(edited).catch(earlier || draft ? noText : undefined) : "";
       [text, base, isEarlier] = [draft?.text ?? earlier ?? stored, draft?.base ?? stored, Boolean(earlier)];
     },
     render,

@@ -3,7 +3,7 @@ import { get, path, withQuery } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { commandLine, cut, person, plural, relative } from "../lib/format.js";
 import { parameters, to } from "../lib/route.js";
-import { mayEdit } from "../lib/session.js";
+import { caller, mayEdit } from "../lib/session.js";
 import { badge, button, card, command, empty, header, link, linkButton, notice, table, time } from "../parts/blocks.js";
 import { deleteDocument, keepRevision, revert, rollBack } from "../parts/change_actions.js";
 import { diffList } from "../parts/code.js";
@@ -22,9 +22,9 @@ function documentsCell({ documents = [] }) {
 export const REVISION_COLUMNS = [
   { title: "Revision", cell: (r) => [link(to.revision(r.revision), `Revision ${r.revision}`), r.confirmBy && [" ", badge("warn", "unconfirmed")]] },
   { title: "When", cell: (r) => time(r.at) },
-  { title: "Who", cell: (r) => person(r.who) },
+  { title: "Who", cell: (r) => person(r.who ?? "") },
   { title: "Action", cell: (r) => r.action ?? "–" },
-  { title: "Message", class: "wraps", cell: (r) => cut(r.message, 160) || "–" },
+  { title: "Message", class: "wraps", cell: (r) => cut(r.message ?? "", 160) || "–" },
 ];
 
 /** @returns {View} */
@@ -36,7 +36,7 @@ export function historyView() {
     header("History", `The mesh is at revision ${list.revision}.`, mayEdit() && linkButton("#/editor", "New change", "primary")),
     h("div", { class: "card", "data-key": "list" }, list.items.length
       ? table("Revisions", [...REVISION_COLUMNS, { title: "Documents", cell: documentsCell }], list.items, (r) => String(r.revision))
-      : empty("history", "Nothing has been applied yet", "Each change of the documents becomes a revision that can be taken back.")),
+      : empty("history", !caller.readOwn ? "Nothing has been applied yet" : `None of ${list.continue ? "these" : "the"} revisions has changed your namespaces`, "Each change of the documents becomes a revision that can be taken back.")),
     list.continue && h("div", { class: "actions" }, linkButton(withQuery("#/history", { page: list.continue }), "Older revisions")),
     command("weft history"),
   ];
@@ -71,6 +71,10 @@ export function revisionView(number) {
 
   function render() {
     const { revision, results = [] } = r;
+    if (r.who === undefined) {
+      return [header(`Revision ${revision}`, time(r.at)),
+        h("div", { class: "card" }, empty("history", "This revision has changed nothing in your namespaces", "", linkButton("#/history", "History")))];
+    }
     const isCurrent = revision === current;
     const later = plural(current - revision, "later revision");
     return [

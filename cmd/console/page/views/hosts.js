@@ -1,17 +1,22 @@
 // The hosts with the tokens that let new ones in, and one host.
-import { ApiError, get, getRecent } from "../lib/api.js";
+import { ApiError, get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { byText, commandLine, person, plural, someOf } from "../lib/format.js";
 import { conditionOf, problemsOfHost } from "../lib/problems.js";
 import { to } from "../lib/route.js";
-import { isAdmin } from "../lib/session.js";
+import { caller, isAdmin } from "../lib/session.js";
+import { loadStatus, stoppedOf } from "../lib/status.js";
+import { countsFilter, loadCounts } from "../lib/traffic.js";
 import { badge, button, card, command, empty, facts, header, link, linkButton, nothingFound, padded, search, searched, table, time } from "../parts/blocks.js";
 import { createToken, drainedOf, hostActions, revokeToken } from "../parts/host_actions.js";
 import { problemList } from "./problems.js";
 
+const RECENT_S = 20;
+
 /** @param {Host} host */
-function conditionBadge(host) {
+function conditionBadge(host, hasFailingCalls = false) {
   const [tone, text] = conditionOf(host);
+  if (tone === "good" && hasFailingCalls) return badge("bad", "calls fail");
   const isDrained = text === "withdrawn" && drainedOf(host).length === host.withdrawn.length;
   return badge(tone, !isDrained ? text : host.withdrawn.length < host.services.length ? "partly drained" : "drained");
 }
@@ -31,7 +36,7 @@ function endpointsOf({ endpoints, services, withdrawn }) {
 /** @type {Column<Host>[]} */
 const HOST_COLUMNS = [
   { title: "Name", cell: (host) => link(to.host(host.name), host.name) },
-  { title: "State", cell: conditionBadge },
+  { title: "State", cell: (host) => conditionBadge(host) },
   { title: "Address", cell: (host) => h("code", {}, host.address) },
   { title: "Services", class: "wraps", cell: (host) => someOf(host.services.map((name) => name.replace(/^default\//, "")), 4) || "–" },
   { title: "Agent", cell: (host) => host.version ?? "–" },
@@ -55,14 +60,14 @@ function tokensCard(tokens) {
     : h("p", { class: "padded muted" }, "None. No host can join until an administrator creates one."));
 }
 
-/** A list of many hosts is read less often. @param {Status} status */
+/** A list of many hosts is read less often. @param {MeshState} status */
 export function pauseFor(status) {
   return Math.max(3000, status.hosts.length * 3);
 }
 
 /** @returns {View} */
 export function hostsView() {
-  /** @type {Status} */
+  /** @type {MeshState} */
   let status;
   /** @type {JoinToken[]} */
   let tokens;
@@ -74,33 +79,46 @@ export function hostsView() {
       .toSorted((a, b) => rank(a) - rank(b) || byText(a.name, b.name));
     const none = status.hosts.length > 0
       ? nothingFound()
-      : empty("host", "No host has joined yet", "Create a token, and run weft join with it on the host.", command("weft token create"));
+      : empty("host", "No host has joined yet", "A host joins with a token and weft join.", isAdmin() && command("weft token create"));
     return [
       header("Hosts", `${plural(status.hosts.length, "host")}, ${status.hosts.filter((host) => host.connected).length} connected`,
         search("Find a host"), isAdmin() && button("Create a token", createToken, "primary")),
       h("div", { class: "card", "data-key": "list" }, rows.length ? table("Hosts", HOST_COLUMNS, rows, (host) => host.id) : none),
-      tokensCard(tokens.filter((token) => token.state === "valid")),
+      !caller.readOwn && tokensCard(tokens.filter((token) => token.state === "valid")),
     ];
   }
 
   return {
     title: "Hosts",
     async load() {
-      [status, { items: tokens }] = await Promise.all([getRecent("/v1/status", 0), get("/v1/tokens")]);
+      [status, { items: tokens }] = await Promise.all([loadStatus(0), caller.readOwn ? { items: [] } : get("/v1/tokens")]);
       this.every = pauseFor(status);
     },
     render,
   };
 }
 
-/** @param {Host} host */
-function servicesCard(host) {
+/** The services at which most tries have just failed. That also finds a stopped program whose port the agent cannot see. @param {Host} host */
+async function loadFailing(host) {
+  const { rows } = await loadCounts({ isLive: true, seconds: RECENT_S, query: { last: `${RECENT_S}s` } }, { by: "service", instance: host.name });
+  return rows.flatMap(({ service, calls, failed, tries }) => (service && 2 * (failed + tries - calls) > tries ? [countsFilter(service)] : []));
+}
+
+/** @param {Host} host @param {string} key @param {string[]} failing */
+function serviceBadge(host, key, failing) {
+  const withdrawn = host.withdrawn.find((w) => w.name === key);
+  if (withdrawn) return badge(withdrawn.reason === "standby" ? "plain" : "warn", withdrawn.reason);
+  if (!host.connected) return badge("warn", inPlainWords(host.endpoints));
+  if (stoppedOf(host).includes(key)) return badge("bad", "not serving");
+  return failing.includes(key) ? badge("bad", "calls fail") : badge("good", "serving");
+}
+
+/** @param {Host} host @param {string[]} failing */
+function servicesCard(host, failing) {
   /** @param {string} key NAMESPACE/NAME[@INSTANCE] */
   const row = (key) => {
     const [namespace, name] = key.split(/[/@]/);
-    const withdrawn = host.withdrawn.find((w) => w.name === key);
-    const state = withdrawn ? badge(withdrawn.reason === "standby" ? "plain" : "warn", withdrawn.reason) : host.connected ? badge("good", "serving") : badge("warn", inPlainWords(host.endpoints));
-    return h("li", {}, state, link(to.service({ kind: "service", namespace, name }), key));
+    return h("li", {}, serviceBadge(host, key, failing), link(to.service({ kind: "service", namespace, name }), key));
   };
   return card("Services", host.services.length ? h("ul", { class: "list" }, host.services.map(row)) : h("p", { class: "padded muted" }, "It offers none."));
 }
@@ -111,6 +129,8 @@ export function hostView(name) {
   let hosts;
   /** @type {Host} */
   let host;
+  /** @type {string[]} */
+  let failing = [];
   let isGone = false;
 
   function render() {
@@ -119,7 +139,7 @@ export function hostView(name) {
     }
     const problems = problemsOfHost(host);
     return [
-      header([host.name, " ", conditionBadge(host)], host.address,
+      header([host.name, " ", conditionBadge(host, failing.some((key) => host.services.includes(key)))], host.address,
         host.connected && linkButton(to.requests({ host: host.name }), "Requests"), isAdmin() && hostActions(host, hosts)),
       problems.length > 0 && card("Problems", problemList(problems, false)),
       h("div", { class: "columns", "data-key": "columns" },
@@ -137,7 +157,7 @@ export function hostView(name) {
           ["May offer", [...host.grants, ...(host.unrestricted ? ["any free name"] : [])].join(", ")],
           ["Granted labels", host.labelGrants?.join(", ")],
         ]))),
-        servicesCard(host)),
+        servicesCard(host, failing)),
       command(commandLine(["describe", "host", host.name])),
     ];
   }
@@ -145,12 +165,12 @@ export function hostView(name) {
   return {
     title: name,
     async load() {
-      /** @type {Status} */
-      const status = await getRecent("/v1/status", 0);
+      const status = await loadStatus(0);
       const named = status.hosts.filter((x) => x.name === name || x.id === name);
       isGone = named.length === 0;
       if (isGone && !host) throw new ApiError(404, { detail: `no host has the name ${name}` });
       [hosts, host] = [status.hosts, named.find((x) => x.state !== "ejected") ?? named[0] ?? host];
+      failing = host.connected ? await loadFailing(host) : [];
       this.every = pauseFor(status);
     },
     render,

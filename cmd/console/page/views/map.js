@@ -1,13 +1,14 @@
 // The first screen: what needs attention, and the map of who calls whom.
-import { getRecent } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { isPlaintext, judge, nameOf, severityOf } from "../lib/flow.js";
 import { plural } from "../lib/format.js";
 import { problemsOf } from "../lib/problems.js";
 import { currentRange } from "../lib/range.js";
 import { go, page, parameters, setParameters, to } from "../lib/route.js";
+import { isAdmin, readablePart } from "../lib/session.js";
+import { loadStatus } from "../lib/status.js";
 import { countsFilter, loadCounts, loadTraffic } from "../lib/traffic.js";
-import { attention, isUrgent } from "../map/attention.js";
+import { attention, causesIn, isUrgent } from "../map/attention.js";
 import { Camera } from "../map/camera.js";
 import { draw } from "../map/drawing.js";
 import { buildGraph, needsGroups, troubledCalls, withDestinations } from "../map/graph.js";
@@ -47,15 +48,16 @@ function gapOf({ silent, silentServers = [], incomplete }) {
   return silentServers.length > 0 || incomplete ? "Some numbers are missing" : "";
 }
 
-/** @param {MeshTraffic} traffic @param {Call[]} troubled */
-function summary(traffic, troubled) {
+/** @param {MeshTraffic} traffic @param {Call[]} troubled @param {import("../map/graph.js").Scope} scope */
+function summary(traffic, troubled, scope) {
+  const incidents = causesIn(traffic, scope).filter((finding) => finding.active || !traffic.range.isLive).length;
   const failing = troubled.filter((call) => judge(call.flow).tone === "bad").length;
   const plain = traffic.calls.filter((call) => isPlaintext(call)).length;
   const gap = gapOf(traffic);
   return h("div", { class: "actions" },
     failing > 0 && badge("bad", `${plural(failing, "edge")} failing`),
     troubled.length > failing && badge("warn", `${plural(troubled.length - failing, "edge")} to look at`),
-    troubled.length === 0 && (gap ? badge("plain", "No failure is reported") : badge("good", traffic.range.isLive ? "No edge is failing" : "No edge failed")),
+    troubled.length === 0 && (incidents > 0 ? badge("warn", plural(incidents, "incident")) : gap ? badge("plain", "No failure is reported") : badge("good", traffic.range.isLive ? "No edge is failing" : "No edge failed")),
     gap && badge("warn", gap),
     plain > 0 && badge("warn", `${plain} in plaintext`, "plaintext"));
 }
@@ -154,7 +156,7 @@ export function mapView() {
   /** @param {Graph} part the nodes that have edges @param {string | undefined} mode */
   function canvas(part, mode) {
     if (part.edges.length === 0) {
-      if (traffic.services.length === 0) return empty("map", "The mesh has no service yet", "Create a token, and run weft join with it on a host.", command("weft token create"));
+      if (traffic.services.length === 0) return empty("map", `There is no service in ${readablePart()} yet`, "A host joins with a token and weft join.", isAdmin() && command("weft token create"));
       return empty("map", traffic.calls.length ? `No calls between ${mode === "zones" ? "zones" : "namespaces"}` : "No calls in this range", "An edge appears a few seconds after the first call.");
     }
     if (part.nodes.length > MOST_DRAWN) {
@@ -178,7 +180,11 @@ export function mapView() {
     const subject = focus
       ? [`${focus} with its callers and destinations · `, link(to.map(), "whole mesh")]
       : `${plural(traffic.services.filter((s) => !namespace || s.namespace === namespace).length, "service")}${GROUPED[mode ?? ""] ?? ""}`;
-    const close = () => setParameters({ selected: "" });
+    const close = () => {
+      const origin = document.querySelector(".map [aria-pressed=true]");
+      if (origin instanceof SVGElement && document.querySelector(".panel:focus-within")) origin.focus();
+      setParameters({ selected: "" });
+    };
     const show = (/** @type {string} */ value) => {
       camera.frame = undefined;
       setParameters({ show: value, selected: "" });
@@ -193,7 +199,7 @@ export function mapView() {
       q && card("Focus on a service", found.length ? chips(found, focusOn) : nothingFound()),
       comesFirst && cards,
       h("section", { class: "card", "data-key": "canvas", "data-mode": mode, "aria-label": "Map" },
-        traffic.calls.length > 0 && h("div", { class: "card-head" }, summary(traffic, troubled),
+        traffic.calls.length > 0 && h("div", { class: "card-head" }, summary(traffic, troubled, scope),
           h("div", { class: "actions tight" }, choices.length > 1 && tabs("Shown on the map", choices, mode, show),
             iconButton("Zoom out", "minus", () => camera.zoom(-1)), iconButton("Zoom in", "plus", () => camera.zoom(1)), iconButton("Show the whole map", "fit", () => camera.fit()))),
         canvas({ nodes: [...linked].sort((a, b) => (a.id < b.id ? -1 : 1)), edges: graph.edges }, mode)),
@@ -208,9 +214,9 @@ export function mapView() {
     title: "Map",
     every: 2000,
     async load() {
-      /** @type {Status} */
+      /** @type {MeshState} */
       let status;
-      [traffic, status] = await Promise.all([loadTraffic(range, scope, MOST_PLOTS), getRecent("/v1/status", STATUS_MS)]);
+      [traffic, status] = await Promise.all([loadTraffic(range, scope, MOST_PLOTS), loadStatus(STATUS_MS)]);
       problems = problemsOf(status).filter((problem) => problem.tone === "bad");
       if (!namespace && !focus) places = await loadPlaces();
       if (places && parameters().show === "zones") zoneCalls = await loadZoneCalls(places, range);

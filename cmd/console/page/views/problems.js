@@ -4,6 +4,8 @@ import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { problemsOf } from "../lib/problems.js";
 import { to } from "../lib/route.js";
+import { caller } from "../lib/session.js";
+import { loadStatus } from "../lib/status.js";
 import { badge, card, command, empty, header, link } from "../parts/blocks.js";
 import { findingList } from "../parts/code.js";
 import { causesOf, findingRow } from "../parts/findings.js";
@@ -36,8 +38,8 @@ export function problemsView() {
   const render = () => [
     header("Problems", "A problem goes away by itself when its cause is gone."),
     traffic.length > 0 && card("Calls", h("ul", { class: "list" }, causesOf(traffic).slice(0, MOST_SHOWN).map((finding) => findingRow(finding, traffic, true)))),
-    card("Servers and hosts", problems.length ? problemList(problems) : empty("good", "No problems", "All hosts are connected, and none reports a problem.")),
-    command("weft status"),
+    card(caller.readOwn ? "Hosts" : "Servers and hosts", problems.length ? problemList(problems) : empty("good", "No problems", "All hosts are connected, and none reports a problem.")),
+    !caller.readOwn && command("weft status"),
     card("Documents", findingList(findings.slice(0, MOST_SHOWN)) || empty("good", "No findings", "The analysis has nothing to say about the documents."),
       findings.length > 0 && plural(findings.length, "finding")),
     command("weft analyze"),
@@ -47,7 +49,7 @@ export function problemsView() {
     title: "Problems",
     every: 5000,
     async load() {
-      const [status, analysis] = await Promise.all([getRecent("/v1/status", 0), getRecent("/v1/analysis", 30000)]);
+      const [status, analysis] = await Promise.all([loadStatus(0), getRecent("/v1/analysis", 30000)]);
       problems = problemsOf(status);
       traffic = status.traffic ?? [];
       findings = [...analysis.errors, ...analysis.warnings];

@@ -1,17 +1,21 @@
 // One request across all hosts, like `weft explain ID`: a waterfall, and the rule behind each verdict.
 import { ask, getRecent } from "../lib/api.js";
-import { documentsOf, nameOfDocument, parsePolicy, ROUTES_ITS_CALLS } from "../lib/documents.js";
+import { documentsOf, findRouteRule, nameOfDocument, parsePolicy, parseRouteRule, ROUTES_ITS_CALLS } from "../lib/documents.js";
 import { h, svg } from "../lib/dom.js";
-import { byText, clock, commandLine, duration, plural, sentence, shortName } from "../lib/format.js";
+import { splitPort } from "../lib/flow.js";
+import { byText, commandLine, duration, moment, plural, sentence, shortName } from "../lib/format.js";
 import { to } from "../lib/route.js";
 import { badge, card, command, empty, facts, header, link, linkButton, notice, padded } from "../parts/blocks.js";
-import { decisionBlock, loadDecision, placeLine } from "../parts/decision.js";
-import { leads, requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
+import { decisionBlock, loadDecision, placeLine, revisionsOf, withPolicies } from "../parts/decision.js";
+import { leads, refusalOf, requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
 import { silenceNotice } from "../parts/traffic.js";
 
 const MOST_CAUSES = 4;
 
-/** @typedef {{hop: Hop, decision?: import("../parts/decision.js").Decision}} Cause */
+const BY_ROUTE = ["fault_filter_abort", "direct_response", "response_timeout", "upstream_per_try_timeout", "no_healthy_upstream", "cluster_not_found"];
+
+/** @typedef {Map<string, import("../parts/decision.js").Place>} RouteRules those of the Gateway API, by the names that hops have for them */
+/** @typedef {{hop: Hop, isGuess?: boolean, decision?: import("../parts/decision.js").Decision}} Cause */
 
 /** Of two hops that begin in the same millisecond, the caller's is the longer one. @param {Hop} a @param {Hop} b */
 function byStart(a, b) {
@@ -25,50 +29,66 @@ function origins(hops) {
   return (own.length ? own : failed.slice(-1)).slice(0, MOST_CAUSES);
 }
 
+/** @param {Hop[]} hops @returns {Promise<RouteRules>} */
+async function loadRouteRules(hops) {
+  /** @type {RouteRules} */
+  const places = new Map();
+  for (const rule of new Set(hops.map((hop) => hop.rule))) {
+    const named = parseRouteRule(rule);
+    if (!named) continue;
+    const stored = findRouteRule(rule, (await getRecent("/v1/all", 0)).items);
+    if (stored) places.set(rule, stored);
+    // It may have been deleted since.
+    for (const kind of stored ? [] : ["GRPCRoute", "HTTPRoute"]) {
+      if ((await revisionsOf({ kind, ...named })).length > 0) places.set(rule, { document: `${kind} ${named.namespace}/${named.name}`, rule: named.rule });
+    }
+  }
+  return places;
+}
+
 /** A request that no route takes names its service as the caller wrote it. Nothing is guessed if several fit. @param {Hop} hop @returns {Promise<Cause>} */
 async function findUnrouted(hop) {
-  const written = hop.service.replace(/:\d+$/, "");
+  const written = splitPort(hop.service)[0];
   /** @type {[{items: ServiceRow[]}, {items: MeshDocument[]}]} */
   const [services, documents] = await Promise.all([getRecent("/v1/services"), getRecent("/v1/all")]);
   const fitting = services.items.filter((s) => s.vip4 === written || `${s.fqdn}.`.startsWith(`${written}.`));
   if (fitting.length !== 1) return { hop };
   const routers = documentsOf(documents.items, { ...fitting[0], isGateway: false, labels: [] }, "").filter(({ why }) => why === ROUTES_ITS_CALLS);
   const only = routers.length === 1 ? nameOfDocument(routers[0].document) : undefined;
-  return { hop: { ...hop, service: fitting[0].fqdn }, decision: only && (await loadDecision({ document: `${only.kind} ${only.namespace}/${only.name}` })) };
+  return { hop: { ...hop, service: fitting[0].fqdn }, decision: only && (await loadDecision({ document: `${only.kind} ${only.namespace}/${only.name}` }, Date.parse(hop.time))) };
 }
 
 /**
- * A hop names the rule of a policy. For its line, and for a route, the server is asked how it would
- * handle the call now.
- * @param {Hop} hop @returns {Promise<Cause>}
+ * A hop names the rule of a policy, or of a route of the Gateway API. For its line, and for other
+ * routes, the server is asked how it would handle the call now.
+ * @param {Hop} hop @param {RouteRules} rules @returns {Promise<Cause>}
  */
-async function findCause(hop) {
+async function findCause(hop, rules) {
   if (hop.details === "route_not_found") return findUnrouted(hop).catch(() => ({ hop }));
-  const policy = parsePolicy(hop.policy);
-  const byRoute = ["fault_filter_abort", "direct_response", "response_timeout", "no_healthy_upstream", "cluster_not_found"].includes(hop.details);
+  const byRoute = BY_ROUTE.includes(hop.details);
   if (hop.allowed && !byRoute) return { hop };
-  const question = { caller: hop.caller, service: hop.service.replace(/:\d+$/, ""), method: hop.method || undefined, path: hop.path || undefined };
+  const named = byRoute ? rules.get(hop.rule) : parsePolicy(hop.policy);
+  const [service, port] = splitPort(hop.service);
+  const question = { caller: hop.caller, service, port, method: hop.method || undefined, path: hop.path || undefined };
   /** @type {Step[]} */
   const steps = (await ask("/v1/explain", question).catch(() => ({ steps: [] }))).steps;
   const wanted = byRoute ? ["fault", "route"] : ["policy", "no match", "token", "mTLS"];
-  const place = policy
-    ? (steps.find((step) => step.document === policy.document && step.rule === policy.rule) ?? policy)
+  const place = named
+    ? (steps.find((step) => step.document === named.document && step.rule === named.rule) ?? named)
     : wanted.map((name) => steps.find((step) => step.name === name && step.document)).find(Boolean);
   // No header is recorded, so the prediction may lead to another rule of the document.
-  const isOtherRule = hop.details === "fault_filter_abort" && !steps.some((step) => step.name === "fault");
-  return { hop, decision: place && (await loadDecision(isOtherRule ? { document: place.document } : place)) };
+  const isOtherRule = !named && hop.details === "fault_filter_abort" && !steps.some((step) => step.name === "fault");
+  return { hop, isGuess: place && !named, decision: place && (await loadDecision(isOtherRule ? { document: place.document } : place, Date.parse(hop.time))) };
 }
 
 /** @param {Cause} cause */
-function causeBlock({ hop, decision }) {
+function causeBlock({ hop, isGuess, decision }) {
   const isUnrouted = hop.details === "route_not_found";
-  const isGuess = decision && !isUnrouted && !parsePolicy(hop.policy);
   return [
     notice("bad", `${hop.caller} → ${shortName(hop.service)}, on ${hop.host}:`,
-      hop.details === "via_upstream" ? `The application has answered ${hop.status}. See its log.` : sentence(hop.reason),
+      hop.details === "via_upstream" ? `The application has answered ${hop.status}. See its log.` : withPolicies(sentence(hop.reason)),
       isGuess && ` The document below decides such a call now, judged without its headers${hop.path === undefined ? " and its path" : ""}.`,
-      decision && isUnrouted && " The document below routes the calls to this service inside the mesh.",
-      decision?.revision && Date.parse(decision.revision.at) > Date.parse(hop.time) && " The document has changed since this request."),
+      decision && isUnrouted && " The document below routes the calls to this service inside the mesh."),
     decision ? decisionBlock(decision) : hop.details !== "via_upstream" && leads(hop),
   ];
 }
@@ -79,22 +99,22 @@ function hasSeenConnection({ reporter, method, details, bytesReceived, bytesSent
   return (reporter === "source" ? bytesSent : bytesReceived) > 0;
 }
 
-/** @param {Hop} hop */
-function verdicts(hop) {
-  const policy = parsePolicy(hop.policy);
+/** @param {Hop} hop @param {RouteRules} rules */
+function verdicts(hop, rules) {
+  const route = rules.get(hop.rule);
   return facts([
-    ["Result", sentence(hop.reason)],
+    ["Result", withPolicies(sentence(hop.reason))],
     ["Request", h("code", {}, requestLine(hop))],
     ["Caller", `${hop.caller} (${hop.callerAddress})`],
     ["Host", link(to.host(hop.host), hop.host)],
     ["Mutual TLS", hop.mutualTls ? "yes" : hasSeenConnection(hop) && "no"],
-    ["Policy", policy ? [hop.allowed ? "allowed by " : "refused by ", placeLine(policy)] : hop.policy],
-    ["Route", [hop.route, hop.rule].filter(Boolean).join(", rule ")],
+    ["Policy", hop.allowed ? hop.policy && ["Allowed by ", withPolicies(hop.policy)] : refusalOf(hop)],
+    ["Route", route ? placeLine(route) : hop.route || hop.rule],
     ["Endpoint", hop.endpoint && `${hop.endpoint}, ${plural(hop.tries, "attempt")}`],
     ["Failed attempts", hop.failedTries],
     ["Sent on after", hop.sentMs !== null && duration(hop.sentMs)],
     ["Answered after", hop.answeredMs !== null && duration(hop.answeredMs)],
-    ["Details", h("code", {}, `${hop.flags} ${hop.details}`)],
+    ["Details", h("code", {}, `${hop.flags} ${hop.details.replace(/\[ns\[.*/, "")}`)],
   ]);
 }
 
@@ -106,8 +126,8 @@ function brief(hop) {
   return [place, security, policy, hop.tries > 1 && plural(hop.tries, "attempt")].filter(Boolean).join(" · ");
 }
 
-/** @param {Hop[]} hops in their order */
-function waterfall(hops) {
+/** @param {Hop[]} hops in their order @param {RouteRules} rules */
+function waterfall(hops, rules) {
   const start = Date.parse(hops[0].time);
   const total = Math.max(1, ...hops.map((hop) => Date.parse(hop.time) + hop.durationMs - start));
   const share = (/** @type {number} */ ms) => (100 * ms) / total;
@@ -123,7 +143,7 @@ function waterfall(hops) {
           svg("rect", { class: "track", width: "100%", height: 12, rx: 3 }),
           svg("rect", { x: `${x}%`, width: `${width}%`, height: 12, rx: 3 })),
         h("span", { class: "numeric" }, duration(hop.durationMs))),
-      padded(verdicts(hop)));
+      padded(verdicts(hop, rules)));
   };
   return card("Hops", hops.map(row), `${duration(total)} in all, by the clocks of the hosts`);
 }
@@ -136,6 +156,8 @@ export function requestView(id) {
   let causes = [];
   /** @type {Hops} */
   let found;
+  /** @type {RouteRules} */
+  let rules;
 
   function render() {
     const [first] = hops;
@@ -145,10 +167,10 @@ export function requestView(id) {
         h("div", { class: "card" }, empty("requests", "No agent remembers this request", text, linkButton(to.requests(), "Recent requests")))];
     }
     return [
-      header([requestLine(first), " ", resultBadge(first), causes.length > 0 && toneOf(first) !== "bad" && badge("bad", "a later hop failed")], `${clock(first.time)} · ${id}`),
+      header([requestLine(first), " ", resultBadge(first), causes.length > 0 && toneOf(first) !== "bad" && badge("bad", "a later hop failed")], `${moment(first.time)} · ${id}`),
       silenceNotice(found),
       causes.length > 0 && card("What failed", h("div", { class: "padded stack" }, causes.map(causeBlock))),
-      waterfall(hops),
+      waterfall(hops, rules),
       command(commandLine(["explain", id])),
     ];
   }
@@ -158,7 +180,8 @@ export function requestView(id) {
     async load() {
       found = await ask("/v1/requests", { id });
       hops = found.items.sort(byStart);
-      causes = await Promise.all(origins(hops).map(findCause));
+      rules = await loadRouteRules(hops).catch(() => new Map()); // the hops are useful without them
+      causes = await Promise.all(origins(hops).map((hop) => findCause(hop, rules)));
       this.every = hops.some((hop) => hop.waiting) ? 2000 : undefined;
     },
     render,

@@ -1,10 +1,12 @@
 // Requests as they end, like `weft tap`.
 import { ask } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { splitPort } from "../lib/flow.js";
 import { clock, commandLine, count, cut, duration, shortName } from "../lib/format.js";
 import { go, page, parameters, to } from "../lib/route.js";
 import { isAdmin } from "../lib/session.js";
 import { button, command, empty, field, header, link, notice, table, valuesOf } from "../parts/blocks.js";
+import { withPolicies } from "../parts/decision.js";
 import { errorNotice } from "../parts/dialog.js";
 import { isUndecided } from "../parts/errors.js";
 import { leads, requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
@@ -15,14 +17,14 @@ const KEPT = 100;
 
 /** @type {Column<Hop & {key: string}>[]} */
 const COLUMNS = [
-  { title: "Time", cell: (hop) => (hop.requestId ? link(to.request(hop.requestId), clock(hop.time)) : clock(hop.time)) },
+  { title: "Time (UTC)", cell: (hop) => (hop.requestId ? link(to.request(hop.requestId), clock(hop.time)) : clock(hop.time)) },
   { title: "Result", cell: resultBadge },
   { title: "Caller", cell: (hop) => cut(hop.caller, 40) },
   { title: "Service", cell: (hop) => cut(shortName(hop.service), 40) },
   { title: "Request", cell: (hop) => h("code", { title: hop.path }, cut(requestLine(hop), 48)) },
   { title: "Duration", class: "numeric", cell: (hop) => duration(hop.durationMs) },
   { title: "Seen by", cell: (hop) => [hop.host, " ", h("span", { class: "tag" }, sideOf(hop))] },
-  { title: "Reason", class: "wraps muted", cell: (hop) => (toneOf(hop) === "good" ? "" : [hop.reason, !hop.requestId && toneOf(hop) === "bad" && leads(hop)]) },
+  { title: "Reason", class: "wraps muted", cell: (hop) => (toneOf(hop) === "good" ? "" : [withPolicies(hop.reason), !hop.requestId && toneOf(hop) === "bad" && leads(hop)]) },
 ];
 
 /** @param {Record<string, string>} given */
@@ -46,7 +48,8 @@ function filterForm(given) {
 /** @returns {View} */
 export function requestsView() {
   const given = parameters();
-  const { service, caller, method, path, status, host } = given;
+  const { caller, method, path, status, host } = given;
+  const service = given.service && splitPort(given.service)[0]; // records do not have the port
   const [failed, waiting] = [Boolean(given.failed), Boolean(given.waiting)];
   const question = { service, caller, method, path, status, failed, waiting, hosts: host ? [host] : undefined };
   /** @type {(Hop & {key: string})[]} */

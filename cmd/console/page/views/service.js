@@ -6,8 +6,9 @@ import { idOf, isPlaintext, judge, nameOf, NO_TOTALS, requestFilter, serviceFlow
 import { commandLine, moment, plural } from "../lib/format.js";
 import { currentRange } from "../lib/range.js";
 import { addressWith, page, parameters, to } from "../lib/route.js";
-import { mayEdit } from "../lib/session.js";
-import { countsFilter, findingsInForce, loadTraffic } from "../lib/traffic.js";
+import { caller, mayEdit } from "../lib/session.js";
+import { loadStatus, stoppedOf } from "../lib/status.js";
+import { countsFilter, findingsByService, findingsInForce, loadTraffic } from "../lib/traffic.js";
 import { avoidedCard, loadAvoided } from "../parts/avoided.js";
 import { badge, card, command, header, link, linkButton, notice, padded, table } from "../parts/blocks.js";
 import { detailCards, instancesCard, loadBreakdown, outcomesCard } from "../parts/breakdown.js";
@@ -32,9 +33,12 @@ function callsCard(title, calls, end, { range, period }) {
   return card(title, rows.length ? table(title, columns, rows, (call) => call.id, FIRST_CALLS) : h("p", { class: "padded muted" }, "None in this range."), periodLabel(period));
 }
 
-/** @param {TrafficFinding[]} findings @param {Party} service */
-function ownFindings(findings, service) {
-  return findings.filter((finding) => [finding.service, finding.caller].some((party) => party && idOf(party) === idOf(service)));
+/** @param {Instance[]} instances @param {Host[]} hosts @param {string} key NAMESPACE/NAME @returns {Instance[]} */
+function markStopped(instances, hosts, key) {
+  const isOwn = (/** @type {string} */ name) => name.split("@")[0] === key;
+  const states = new Map(hosts.filter((host) => stoppedOf(host).some(isOwn)).map((host) =>
+    [host.name, stoppedOf(host).filter(isOwn).length < host.services.filter(isOwn).length ? "partly serving" : "not serving"]));
+  return instances.map((instance) => ({ ...instance, withdrawn: instance.withdrawn ?? states.get(instance.host ?? "") }));
 }
 
 /** @param {Record<string, string>} narrowed */
@@ -54,8 +58,8 @@ function plaintextCard(callers, service, requiresTls, since) {
   return card("Callers in plaintext", [
     plain.length > 0 && h("ul", { class: "list" }, plain.map(row)),
     padded(
-      h("p", { class: "muted" }, plain.length === 0 && "None was seen. ", verdict, " This command looks back a week:"),
-      command(commandLine(["secure", service.name], { namespace: service.namespace, check: true }))),
+      h("p", { class: "muted" }, plain.length === 0 && "None was seen. ", verdict, !caller.readOwn && " This command looks back a week:"),
+      !caller.readOwn && command(commandLine(["secure", service.name], { namespace: service.namespace, check: true }))),
   ], `since ${moment(since)}`);
 }
 
@@ -74,7 +78,7 @@ function gatewayInstances(hosts, key) {
 export function serviceView(namespace, name) {
   const range = currentRange();
   const narrowed = Object.fromEntries(Object.entries(parameters()).filter(([key]) => ["caller", "instance", "route"].includes(key)));
-  /** @type {{traffic: MeshTraffic, breakdown: import("../parts/breakdown.js").Breakdown, connections?: import("../parts/connections.js").Connections, service: MeshService, row?: ServiceRow, instances: Instance[], requiresTls: boolean, concerns: import("../lib/documents.js").Concern[]}} */
+  /** @type {{traffic: MeshTraffic, breakdown: import("../parts/breakdown.js").Breakdown, connections?: import("../parts/connections.js").Connections, service: MeshService, row?: ServiceRow, instances: Instance[], requiresTls: boolean, documents: MeshDocument[], concerns: import("../lib/documents.js").Concern[]}} */
   let data;
   /** By name and revision. @type {Map<string, string>} */
   const texts = new Map();
@@ -111,15 +115,18 @@ export function serviceView(namespace, name) {
     const callers = traffic.calls.filter((call) => idOf(call.to) === idOf(service));
     const outgoing = traffic.calls.filter((call) => idOf(call.from) === idOf(service));
     const isGateway = service.kind === "gateway";
-    const findings = causesOf(ownFindings(traffic.findings.items, service));
+    const own = findingsByService(traffic.findings.items).get(idOf(service)) ?? [];
+    const findings = causesOf(own);
+    const inForce = findingsInForce({ ...traffic.findings, items: own }, range);
+    const flow = serviceFlow((isGateway ? outgoing : callers).map((call) => call.flow), inForce, range);
     // The cause of a failure is often among the destinations.
-    const isTroubled = findings.some((finding) => finding.active) || callers.some((call) => judge(call.flow).tone === "bad");
+    const isTroubled = inForce.length > 0 || callers.some((call) => judge(call.flow).tone === "bad");
     const destinations = outgoing.length > 0 && callsCard("Destinations", outgoing, "to", traffic);
     const connections = connectionsCard(data.connections);
     const ports = row?.ports?.map((port) => `${port.number}${port.protocol ? `/${port.protocol}` : ""}`).join(", ");
     const requests = isGateway ? { caller: name } : { service: requestFilter(service) };
     return [
-      header([name, " ", stateBadge(serviceFlow((isGateway ? outgoing : callers).map((call) => call.flow))), " ", badge(...healthOf(service))], [row?.fqdn ?? `Gateway in ${namespace}`, ports, row?.vip4].filter(Boolean).join(" · "),
+      header([name, " ", stateBadge(flow), range.isLive && [" ", badge(...healthOf(service))]], [row?.fqdn ?? `Gateway in ${namespace}`, ports, row?.vip4].filter(Boolean).join(" · "),
         rangeChoice(range), linkButton(to.map({ namespace, focus: name }), "Show on the map"), linkButton(to.requests(requests), "Requests")),
       findings.length > 0 && card("Incidents", h("ul", { class: "list" }, findings.slice(0, MOST_FINDINGS).map((finding) => findingRow(finding, traffic.findings.items, true))),
         [findings.length > MOST_FINDINGS && [link(to.map({ namespace, focus: name, findings: "all" }), `All ${findings.length}`), " · "], periodLabel(traffic.findings)]),
@@ -129,15 +136,16 @@ export function serviceView(namespace, name) {
       outcomesCard(breakdown, { caller: narrowed.caller?.split("/").at(-1), ...requests }),
       isTroubled && [destinations, connections],
       pathsCard(paths),
-      instancesCard(isGateway ? { ...breakdown.instances, rows: [] } : breakdown.instances, instances, findingsInForce(traffic.findings, range).filter((f) => f.service && idOf(f.service) === idOf(service)))
+      instancesCard(isGateway ? { ...breakdown.instances, rows: [] } : breakdown.instances, instances, inForce.filter((f) => f.service && idOf(f.service) === idOf(service)))
         || card("Instances", h("p", { class: "padded muted" }, service.kind === "external" ? "Callers reach it by its name or address." : "No host offers it. Run weft status on the hosts that should.")),
       avoidedCard(avoided),
       !isGateway && callsCard("Callers", callers, "from", traffic),
       !isTroubled && [destinations, connections],
-      detailCards(breakdown),
+      detailCards(breakdown, data.documents),
       card("Routes and policies", concerns.length
         ? concerns.map(documentRow)
-        : h("p", { class: "padded muted" }, "No document concerns it: all callers are allowed, and all instances share the calls.")),
+        : h("p", { class: "padded muted" }, caller.readOwn ? "None in your namespaces." : "No document concerns it: all callers are allowed, and all instances share the calls."),
+      caller.readOwn && "Documents of other namespaces may apply too"),
       range.isLive && service.kind === "service" && plaintextCard(callers, service, data.requiresTls, traffic.since),
     ];
   }
@@ -146,10 +154,10 @@ export function serviceView(namespace, name) {
     title: name,
     every: range.isLive ? 5000 : 30000,
     async load() {
-      /** @type {[MeshTraffic, {items: ServiceRow[]}, {items: {service: string, endpoints: {workloads: Instance[]}}[]}, {items: MeshDocument[]}, Status]} */
+      /** @type {[MeshTraffic, {items: ServiceRow[]}, {items: {service: string, endpoints: {workloads: Instance[]}}[]}, {items: MeshDocument[]}, MeshState]} */
       const [traffic, services, endpoints, documents, status] = await Promise.all([
         loadTraffic(range, { namespace, focus: name }, MOST_PLOTS),
-        getRecent("/v1/services"), getRecent("/v1/endpoints"), getRecent("/v1/all"), getRecent("/v1/status"),
+        getRecent("/v1/services"), getRecent("/v1/endpoints"), getRecent("/v1/all"), loadStatus(),
       ]);
       const service = traffic.services.find((s) => s.namespace === namespace && s.name === name);
       if (!service) throw new ApiError(404, { detail: `the namespace ${namespace} has no service ${name}` });
@@ -157,14 +165,15 @@ export function serviceView(namespace, name) {
       const row = services.items.find((s) => s.namespace === namespace && s.name === name);
       const instances = isGateway
         ? gatewayInstances(status.hosts, `${namespace}/${name}`)
-        : (endpoints.items.find((e) => e.service === `${namespace}/${row?.fqdn}`)?.endpoints.workloads ?? []);
+        : markStopped(endpoints.items.find((e) => e.service === `${namespace}/${row?.fqdn}`)?.endpoints.workloads ?? [], range.isLive ? status.hosts : [], `${namespace}/${name}`);
+      const { rootNamespace = "" } = status;
       const subject = { namespace, name, isGateway, fqdn: row?.fqdn ?? "", labels: instances.map((instance) => instance.labels ?? {}) };
-      const requiresTls = isStrict(documents.items, subject, status.rootNamespace);
+      const requiresTls = isStrict(documents.items, subject, rootNamespace);
       const [breakdown, connections] = await Promise.all([
         loadBreakdown(range, { ...narrowed, [isGateway ? "caller" : "service"]: countsFilter(service) }, traffic.findings),
         loadConnections(traffic, service),
       ]);
-      data = { traffic, breakdown, connections, service, row, instances, requiresTls, concerns: documentsOf(documents.items, subject, status.rootNamespace) };
+      data = { traffic, breakdown, connections, service, row, instances, requiresTls, documents: documents.items, concerns: documentsOf(documents.items, subject, rootNamespace) };
       if (row) askAgents(row.fqdn);
     },
     render,

@@ -4,7 +4,8 @@ import { groupBy, idOf, judge, nameOf, serviceFlow, severityOf } from "../lib/fl
 import { byText, plural } from "../lib/format.js";
 import { currentRange } from "../lib/range.js";
 import { parameters, setParameters } from "../lib/route.js";
-import { loadCounts, loadTraffic } from "../lib/traffic.js";
+import { readablePart } from "../lib/session.js";
+import { findingsByService, findingsInForce, loadCounts, loadTraffic } from "../lib/traffic.js";
 import { badge, command, empty, header, nothingFound, search, searched, table, tabs } from "../parts/blocks.js";
 import { coverage, rangeChoice } from "../parts/period.js";
 import { flowColumns, gapNotices, healthOf, namespaceChoice, partyLink, stateColumn } from "../parts/traffic.js";
@@ -38,7 +39,7 @@ export function servicesView() {
       { title: "Instances now", cell: (s) => badge(...healthOf(s)), order: (s) => s.instances - s.serving },
       ...flowColumns(all, range),
     ];
-    const none = all.length === 0 ? empty("service", "The mesh has no service yet", "Register one on a host that has joined.", command("weft service add web port=8080"))
+    const none = all.length === 0 ? empty("service", `There is no service in ${readablePart()} yet`, "Register one on a host that has joined.", command("weft service add web port=8080"))
       : inScope.length === 0 ? nothingFound() : empty("good", "No service needs attention", "");
     return [
       header("Services", [plural(all.length, "service"), " · ", coverage(range, traffic.period)], rangeChoice(range), search("Find a service"),
@@ -59,8 +60,9 @@ export function servicesView() {
       const totals = new Map(rows.map((row) => [row.service && idOf(row.service), row]));
       const made = groupBy(traffic.calls, (call) => idOf(call.from));
       const received = groupBy(traffic.calls, (call) => idOf(call.to));
+      const findings = findingsByService(findingsInForce(traffic.findings, range));
       all = traffic.services.map((s) => {
-        const flow = serviceFlow(((s.kind === "gateway" ? made : received).get(idOf(s)) ?? []).map((call) => call.flow));
+        const flow = serviceFlow(((s.kind === "gateway" ? made : received).get(idOf(s)) ?? []).map((call) => call.flow), findings.get(idOf(s)) ?? [], range);
         return { ...s, flow: { ...flow, total: (s.kind !== "gateway" && totals.get(idOf(s))) || flow.total } };
       }).sort((a, b) => severityOf(b.flow) - severityOf(a.flow) || byText(`${a.namespace} ${a.name}`, `${b.namespace} ${b.name}`));
     },
