@@ -19,7 +19,7 @@ interface Column<Row> {
   order?(row: Row): number | string;
 }
 
-interface Caller { name: string; role: "view" | "edit" | "admin"; namespaces?: string[]; expires?: string }
+interface Caller { name: string; role: "view" | "edit" | "admin"; namespaces?: string[]; readOwn?: boolean; expires?: string }
 
 // ---- traffic ----
 
@@ -55,7 +55,7 @@ interface PathRow { service: string; method: string; path: string; since: string
 interface Findings extends Period { items: TrafficFinding[] }
 
 /** `total` is of the time range, and the rest of the present. `findings` are those in force. `failingParts` counts the failing edges in a sum. */
-interface Flow extends Omit<Edge, "from" | "to"> { waiting: number; total: Totals; isPast?: boolean; findings?: TrafficFinding[]; failingParts?: number }
+interface Flow extends Omit<Edge, "from" | "to"> { waiting: number; total: Totals; isPast?: boolean; findings?: TrafficFinding[]; failingParts?: number; isService?: boolean }
 interface Call { id: string; from: Party; to: Party; flow: Flow }
 interface MeshTraffic extends Omit<Traffic, "edges"> { range: TimeRange; period: Period; calls: Call[]; findings: Findings }
 
@@ -93,9 +93,11 @@ interface Host {
   tlsLibrary?: string; lastSeen?: string; capture?: string; certificateNotAfter?: string; source?: string; rival?: string;
   refused?: string; problems?: string[]; problemCodes?: string[]; notes?: string[]; noteCodes?: string[];
   refusedServices?: { namespace: string; name: string; detail: string }[]; refusedLabels?: string[];
-  services: string[]; withdrawn: { name: string; reason: string }[]; grants: string[];
+  services: string[]; withdrawn: { name: string; reason: string }[]; notListening?: string[]; grants: string[];
   labelGrants?: string[]; unrestricted: boolean; namespace?: string;
 }
+/** What every caller gets of the status. */
+interface MeshState extends Partial<Status> { hosts: Host[] }
 interface Status {
   server: string; version: string; revision: number; trustDomain: string; rootNamespace: string;
   services: number; objects: number; connected: number; certificateNotAfter: string; hosts: Host[];
@@ -122,10 +124,12 @@ interface IssuedCertificate { serial: string; identity: string; host: string; no
 // ---- documents ----
 
 interface DocumentName { kind: string; namespace: string; name: string }
-interface MeshDocument { apiVersion?: string; kind: string; metadata: { name: string; namespace: string; resourceVersion: string; creationTimestamp: string }; spec?: any }
+interface MeshDocument { apiVersion?: string; kind: string; metadata: { name: string; namespace: string; resourceVersion: string; creationTimestamp: string }; spec?: any; status?: Conditioned }
+interface Condition { type: string; status: string; reason: string; message: string }
+interface Conditioned { conditions?: Condition[]; listeners?: Conditioned[]; parents?: Conditioned[] }
 interface Finding { code: string; severity: string; line?: number; column?: number; object?: string; detail: string; hint?: string }
 interface Result extends DocumentName { result: string; diff?: string; secretChanged?: boolean }
-interface Revision { revision: number; at: string; who: string; action?: string; message: string; confirmBy?: string; documents?: Result[]; results?: Result[]; file?: string; line?: number }
+interface Revision { revision: number; at: string; who?: string; action?: string; message?: string; confirmBy?: string; documents?: Result[]; results?: Result[]; file?: string; line?: number }
 interface AffectedCall { effect: string; caller: string; service: string; method?: string; path?: string; before: string; after: string }
 interface Change {
   revision: number; results: Result[]; warnings: Finding[]; opensAccess?: boolean; hosts?: string[];

@@ -395,6 +395,7 @@ Host:
   connected: boolean
   unknown? retired? shutDown? awaited? restarting?: boolean
   lastSeen?: time
+  notListening?: string[]. Those of `services` at whose port no program listens.
   blockedGateways?:
     - document problem: string
   verdict:
@@ -684,6 +685,7 @@ Silent:
 HostFacts:
   locality: string
   sockets?: integer{}
+  notListening?: string[]
 
 Period:
   from to: time

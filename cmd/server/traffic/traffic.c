@@ -11,6 +11,7 @@
 #include "cmd/server/traffic/history/unanswered.h"
 #include "cmd/server/traffic/incidents/changes.h"
 #include "cmd/server/traffic/incidents/judgement.h"
+#include "cmd/server/traffic/own_part.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/metric_text.h"
@@ -56,6 +57,7 @@ struct traffic {
     struct node *after;      /* host id -> cursor */
     struct node *localities; /* host id -> the last one that it has reported */
     struct node *silent, *silent_servers;
+    struct map not_listening; /* host id -> that member of its facts */
     bool is_estimated, is_incomplete;
 };
 
@@ -89,30 +91,39 @@ static void write_findings(const struct traffic *t, struct time_range wanted, st
     json_end(w);
 }
 
-static void respond(const struct traffic *t, struct serve_request *r, const struct traffic_query *q)
+static void respond(const struct traffic *t, struct serve_request *r, struct traffic_query q)
 {
     struct buf out;
     struct json_writer w = json_writer(&out);
     struct time_range covered;
+    struct traffic_scope scope;
 
+    if (q.own.n > 0) {
+        own_part_init(&scope, t->server, q.own);
+        q.filter.scope = q.counts.scope = &scope;
+    }
     buf_init(&out, LIMIT_APPLY_BYTES);
     json_object(&w, NULL);
-    switch (q->kind) {
+    switch (q.kind) {
     case TRAFFIC_EDGES:
-        write_edges(t, &q->filter, &w);
+        write_edges(t, &q.filter, &w);
         break;
     case TRAFFIC_COUNTS:
-        covered = counts_write(&q->counts, t->history, &w);
+        covered = counts_write(&q.counts, t->history, &w);
         changes_write(t->server, covered.from_ms, covered.to_ms, &w);
         break;
     case TRAFFIC_FINDINGS:
-        write_findings(t, q->counts.range, &w);
+        write_findings(t, q.counts.range, &w);
         break;
     }
     json_node(&w, "silent", t->silent);
     if (t->silent_servers)
         json_node(&w, "silentServers", t->silent_servers);
     json_end(&w);
+    if (q.own.n > 0) {
+        own_part_cut(&scope, t->server, &out);
+        own_part_done(&scope);
+    }
     reply_json(r, 200, &out);
     buf_done(&out);
 }
@@ -135,7 +146,7 @@ static void release_readers(struct traffic *t, bool has_round)
 
         r->on_gone = NULL;
         if (has_round) {
-            respond(t, r, &reader->query);
+            respond(t, r, reader->query);
         } else {
             serve_header(r, "retry-after", STR("1"));
             reply_problem(r, 503, "Service Unavailable", "too many questions to agents at a time");
@@ -248,6 +259,8 @@ static void forget(struct traffic *t)
     t->incidents = NULL;
     t->has_round = false;
     t->after = t->localities = t->silent = t->silent_servers = NULL;
+    map_done(&t->not_listening);
+    map_init(&t->not_listening);
     arena_done(&t->arena);
     arena_init(&t->arena);
 }
@@ -337,6 +350,29 @@ static struct node *read_localities(const struct node *answer, struct arena *a)
     return all;
 }
 
+static void read_not_listening(struct traffic *t, const struct node *answer, struct arena *a)
+{
+    map_done(&t->not_listening);
+    map_init(&t->not_listening);
+    for (const struct node *n = node_first(answer, "facts"); n; n = n->next) {
+        if (node_first(n, "notListening"))
+            map_put(&t->not_listening, n->key, node_copy(a, node_get(n, STR("notListening"))));
+    }
+}
+
+void traffic_write_not_listening(const struct traffic *t, const struct registry_host *h,
+                                 struct json_writer *w)
+{
+    const struct node *list = t ? map_get(&t->not_listening, h->id) : NULL;
+
+    if (!list)
+        return;
+    json_array(w, "notListening");
+    for (const struct node *n = list->first; n; n = n->next)
+        json_str(w, NULL, n->text);
+    json_end(w);
+}
+
 static const struct node *blame(void *arg, const struct traffic_finding *f,
                                 const struct call_window *w, struct arena *a)
 {
@@ -410,6 +446,7 @@ static void on_answer(void *arg, const struct node *answer)
     arena_init(&a);
     t->after = merge_by_host(t, node_get(answer, STR("next")), t->after, &a);
     t->localities = merge_by_host(t, read_localities(answer, &a), t->localities, &a);
+    read_not_listening(t, answer, &a);
     t->silent = node_copy(&a, node_get(answer, STR("silent")));
     t->silent_servers = servers ? node_copy(&a, servers) : NULL;
     arena_done(&t->arena);
@@ -474,6 +511,7 @@ static void copy_query(struct reader *reader, const struct traffic_query *q)
 
     arena_init(&reader->arena);
     reader->query = *q;
+    reader->query.own = arena_str(&reader->arena, q->own);
     reader->query.filter.ns = arena_str(&reader->arena, q->filter.ns);
     reader->query.filter.name = arena_str(&reader->arena, q->filter.name);
     for (size_t i = 0; i < DIMENSIONS; i++) {
@@ -488,7 +526,7 @@ void traffic_reply(struct traffic *t, struct serve_request *r, const struct traf
 
     t->read_ms = loop_now_ms(t->server->loop);
     if (is_fresh(t, t->read_ms)) {
-        respond(t, r, q);
+        respond(t, r, *q);
         return;
     }
     reader = MEM_NEW(struct reader);
@@ -520,6 +558,7 @@ struct traffic *traffic_new(struct server_state *s, struct questions *questions)
     t->saved_ms = loop_now_ms(s->loop);
     t->read_ms = t->saved_ms - TRAFFIC_LINGER_MS;
     list_init(&t->readers);
+    map_init(&t->not_listening);
     instance_changes_init(&t->changes);
     arena_init(&t->arena);
     task_init(&t->task, s->loop, run);

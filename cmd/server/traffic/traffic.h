@@ -25,6 +25,7 @@ struct traffic_query {
     enum { TRAFFIC_EDGES, TRAFFIC_COUNTS, TRAFFIC_FINDINGS } kind;
     struct edges_filter filter; /* of edges */
     struct counts_query counts; /* findings have only its range */
+    struct str own;             /* the namespaces of a caller who reads only these, or empty */
 };
 
 struct traffic *traffic_new(struct server_state *s, struct questions *questions);
@@ -39,6 +40,9 @@ void traffic_write_status(const struct traffic *t, struct json_writer *w);
 /* True if the unhealthy instances of a host may just be restarting: each was serving recently, and
  * another instance of its service takes the calls. `t` may be NULL. */
 bool traffic_may_restart(const struct traffic *t, const struct registry_host *h);
+/* Write the member `notListening` of a host, as of the last round. `t` may be NULL. */
+void traffic_write_not_listening(const struct traffic *t, const struct registry_host *h,
+                                 struct json_writer *w);
 /* The history as of the last round, for bypass.h, or NULL. `t` may be NULL. */
 const struct history *traffic_history(const struct traffic *t);
 void traffic_metrics(const struct traffic *t, struct buf *out);

@@ -150,6 +150,7 @@ static void write_facts(struct api_call *c, struct json_writer *w, const struct 
 
     api_write_stored_host(s, w, h);
     taken_ports_write(c, h, w);
+    traffic_write_not_listening(c->api->traffic, h, w);
     json_bool(w, "connected", x || envoy || there);
     json_flag(w, "unknown",
               h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&
@@ -191,7 +192,7 @@ static bool is_only_unhealthy(const struct node *host)
 
 /* The facts come from a session, an Envoy or another server, and have a common form only in the
  * response, so the verdict reads them back from there. */
-void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
+static void write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
 {
     const size_t start = w->out->n + w->needs_comma;
     struct node *host;
@@ -210,6 +211,23 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
         json_node(w, "verdict", node_get(host, STR("verdict")));
     }
     arena_done(&a);
+}
+
+void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
+{
+    struct buf whole;
+    struct json_writer unread = json_writer(&whole);
+
+    if (!c->caller.reads_own) {
+        write_host(c, w, h);
+        return;
+    }
+    buf_init(&whole, LIMIT_APPLY_BYTES);
+    json_object(&unread, NULL);
+    write_host(c, &unread, h);
+    json_end(&unread);
+    read_access_write_host(&c->caller, buf_str(&whole), w);
+    buf_done(&whole);
 }
 
 static const struct registry_host *lookup_host(const struct api_call *c)

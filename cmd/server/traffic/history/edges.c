@@ -1,5 +1,6 @@
 #include "cmd/server/traffic/history/edges.h"
 
+#include "cmd/server/traffic/history/scope.h"
 #include "mesh/format/protobuf.h"
 
 #define MINUTES   60
@@ -79,14 +80,14 @@ static struct edge *find_edge(struct edges *all, struct edge_name name)
 
 static void add_key(struct edges *all, const struct history_key *k)
 {
-    const struct edge_name *name = &k->name.edge;
+    struct edge_name name = k->name.edge;
     struct edge *e;
     struct end *end;
 
-    if (k->key.used < all->hour_ms ||
-        (!is_wanted(&name->from, all->filter) && !is_wanted(&name->to, all->filter)))
+    if (k->key.used < all->hour_ms || !scope_edge(all->filter->scope, &name) ||
+        (!is_wanted(&name.from, all->filter) && !is_wanted(&name.to, all->filter)))
         return;
-    e = find_edge(all, *name);
+    e = find_edge(all, name);
     all->is_complete = all->is_complete && e;
     if (!e)
         return;
