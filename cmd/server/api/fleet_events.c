@@ -171,6 +171,23 @@ static void write_deletion(const struct fleet_item *item, struct buf *out)
     buf_adds(out, "\n\n");
 }
 
+static void write_modification(const struct fleet_item *item, const struct api_caller *caller,
+                               struct buf *out)
+{
+    struct json_writer w;
+
+    buf_adds(out, "event: modified\ndata: ");
+    if (item->topic == FLEET_HOSTS && caller->reads_own) {
+        w = json_writer(out);
+        json_object(&w, NULL);
+        read_access_write_host(caller, item->json, &w);
+        json_end(&w);
+    } else {
+        buf_add(out, item->json);
+    }
+    buf_adds(out, "\n\n");
+}
+
 /* A host that leaves the caller's namespaces is deleted, as far as the caller can see. */
 static void write_item(const struct fleet_item *item, const struct server_state *s,
                        const struct api_caller *caller, struct fleet_reader *r, struct buf *out)
@@ -188,7 +205,7 @@ static void write_item(const struct fleet_item *item, const struct server_state 
             map_put(&r->hosts, item->key, r);
     }
     if (is_visible && !item->is_deleted)
-        buf_printf(out, "event: modified\ndata: %.*s\n\n", STR_ARG(item->json));
+        write_modification(item, caller, out);
     else if (was_visible)
         write_deletion(item, out);
 }

@@ -306,7 +306,7 @@ POST /v1/hosts:
 GET /v1/hosts/{host}:
   200:
     (with): Host
-    callsAs: string. The identity of programs that belong to no service.
+    callsAs?: string. The identity of programs that belong to no service, if its namespace is readable.
 GET /v1/hosts/{host}/pages/{page}:
   200: text/plain
 DELETE /v1/hosts/{host}:

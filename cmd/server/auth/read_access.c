@@ -53,7 +53,7 @@ static void write_shared_member(const struct api_caller *c, const struct node *m
     const struct str lists =
         STR("services withdrawn notListening grants labelGrants refusedLabels");
     const struct str facts =
-        STR("id name address state joined endpoints unrestricted connected unknown retired "
+        STR("kind id name address state joined endpoints unrestricted connected unknown retired "
             "shutDown awaited restarting lastSeen verdict server version tlsLibrary capture since "
             "revision wanted inSync syncUnknown certificateNotAfter");
 

@@ -4,7 +4,8 @@ import json
 
 import pytest
 from conftest import APP
-from mesh import wait_until
+from fixtures.api import credential
+from mesh import Mesh, wait_until
 
 WEB = "web.default.svc.cluster.local"
 BOTH = [f"0 256 8080 web-v1.{WEB}.", f"0 256 8080 web-v2.{WEB}."]
@@ -189,3 +190,17 @@ def test_without_a_server(m):
     next(host.dir.rglob("reserve.txt")).unlink()
     host.start_agent()
     assert "SERVFAIL" in dig(host, "_8080._tcp.client", "SRV")
+
+
+def test_a_team_reads_nothing_of_another_that_shares_its_host():
+    with Mesh() as mesh:
+        c = mesh.server()
+        shared = mesh.host("shared").service("cart", 8080, namespace="shop")
+        shared.service("ledger", 8081, namespace="bank", default_caller="true").join()
+        bearer = f"Bearer {credential(mesh, 'reader', 'view', namespaces=['shop'])}"
+        url = "http://localhost/v1/watch?kinds=hosts"
+        watch = c.start("watch", "curl", "-sN", "-H", f"Authorization: {bearer}", "--unix-socket", c.socket, url)
+        wait_until("the watch has the host", lambda: "shop/cart" in watch.text())
+        assert "bank" in mesh.api("GET", "/v1/hosts/shared")[1]["callsAs"]
+        host = json.dumps(mesh.api("GET", "/v1/hosts/shared", None, {"Authorization": bearer})[1])
+        assert "shop/cart" in host and "ledger" not in host + watch.text()

@@ -23,6 +23,7 @@
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/identity.h"
 #include "mesh/schema/service_name.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
@@ -250,11 +251,15 @@ static const struct registry_host *find_host(struct api_call *c)
 void api_get_host(struct api_call *c)
 {
     const struct registry_host *h = find_host(c);
+    struct identity caller;
+    struct err ignored; /* a host's own identity is valid */
 
     if (!h)
         return;
     api_write_host(c, api_begin(c), h);
-    json_str(&c->writer, "callsAs", host_view_calls_as(c->server, h, &c->arena));
+    if (identity_parse(host_view_calls_as(c->server, h, &c->arena), &caller, &ignored) == 0 &&
+        read_access_allows(&c->caller, caller.ns))
+        json_str(&c->writer, "callsAs", caller.uri);
     api_name_origins(c);
     api_end(c, 200);
 }
