@@ -226,6 +226,7 @@ BESIDE = by_names(
         "VirtualService.tls": lambda m: m.update(hosts=["*.test"]),
         "PeerAuthentication.portLevelMtls": lambda m: m.setdefault("selector", {"matchLabels": {"app": "web"}}),
         "Sidecar.ingress": lambda m: m.setdefault("workloadSelector", {"labels": {"app": "web"}}),
+        "DestinationRule.subsets": lambda m: m.setdefault("trafficPolicy", {"tls": {"mode": "SIMPLE"}}),
         "envoyExtAuthzHttp zipkin opentelemetry envoyOtelAls": drop("prometheus"),
         "login": drop("jwks"),
         "requestHeaderModifier": become_filter("requestHeaderModifier"),
