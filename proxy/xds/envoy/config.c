@@ -254,7 +254,6 @@ static void translate(struct translator *t)
         map_done(&t->made[type]);
     }
     map_done(&t->host_names);
-    map_done(&t->buckets);
     snapshot_unref(rules);
     catalog_done(&catalog);
     t->catalog = NULL;

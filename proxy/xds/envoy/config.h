@@ -16,6 +16,7 @@
 #define ENVOY_SERVER_CLUSTER   "weft-server" /* of the bootstrap file */
 #define ENVOY_PROBLEMS_MAX     20u           /* of one Envoy; the same for its notes */
 #define ENVOY_PROXY_SUFFIX     ".proxy"      /* ends the name of a filter that has access logs */
+#define ENVOY_LIMITER_PREFIX   "weft-limit-" /* of the listener that counts for a rate limit */
 #define ENVOY_MESH_ROOTS       "roots"       /* the name of that secret */
 #define ENVOY_TICKET_KEY_BYTES 80u
 /* How long a member's connection takes requests, and so how long these can outlast the certificate.

@@ -8,7 +8,7 @@
  *     {"chains": {NAME: {"mark": TIME, "due": true, "callers": DIGEST, "routes": DIGEST,
  *                        "calls": [DIGEST OF AN IDENTITY...]}},
  *      "revoked": [ID...],
- *      "places": of authorizers.c,
+ *      "places": of authorizers.c, "limits": of limiter.c, "extensions": of former_chains.c,
  *      "grants": {DIGEST: TREE}}
  *
  * Policies and revocations reach Envoy apart from its listeners, and may do so later. A chain
@@ -38,6 +38,8 @@ void envoy_drains_begin(struct translator *t)
         msg_put(d->record, "places", node_copy(&t->arena, node_path(former, "places")));
     index_members(former, "chains", &d->former_chains);
     index_members(former, "grants", &d->former_grants);
+    index_members(former, "limits", &d->former_limits);
+    index_members(former, "extensions", &d->former_extensions);
     index_members(former, "revoked", &known);
     for (size_t i = 0; i < t->in->revocation_count; i++) {
         const struct envoy_revocation *r = &t->in->revocations[i];
@@ -212,5 +214,9 @@ void envoy_drains_end(struct translator *t)
     map_done(&d->former_grants);
     map_done(&d->chains);
     map_done(&d->grants);
+    map_done(&d->former_limits);
+    map_done(&d->limits);
+    map_done(&d->former_extensions);
+    map_done(&d->extensions);
     map_done(&d->revoked);
 }

@@ -13,7 +13,6 @@
 #include "proxy/http/route_headers.h"
 
 #define REDIRECT_MARK "x-weft-redirect"
-#define LUA_METADATA  "envoy.filters.http.lua"
 #define FORWARDED_FOR STR("x-forwarded-for")
 #define REAL_IP       STR("x-real-ip")
 #define SERVER        STR("server")
@@ -143,8 +142,8 @@ static void align_forwarded(struct translator *t, struct msg m, const struct rou
     struct str value;
 
     if (parameters.node->count > 0)
-        msg_put(msg_entry(msg_at(m, "metadata.filter_metadata"), STR(LUA_METADATA)), "forwarded",
-                parameters.node);
+        msg_put(msg_entry(msg_at(m, "metadata.filter_metadata"), STR(ENVOY_LUA_METADATA)),
+                "forwarded", parameters.node);
     if (t->listener->trusted_hops > 0 || edits_name(&r->request, REAL_IP) ||
         !find_fixed(r, FORWARDED_FOR, &value))
         return;

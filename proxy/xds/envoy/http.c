@@ -11,27 +11,32 @@
 #define EDGE_STREAM_WINDOW     (64u << 10)
 #define EDGE_CONNECTION_WINDOW (1u << 20)
 #define UNREACHABLE_HOPS       (1u << 20) /* more than x-forwarded-for can list */
-#define MANAGER_FILTER         "envoy.filters.network.http_connection_manager"
 #define SCREEN_FILTER          "weft.screen"
 #define WEBSOCKET              "websocket"
 
 static void add_filters(struct translator *t, struct msg m, const struct listener *l)
 {
+    static const unsigned phases[] = {BIT(EXTENSION_FIRST), BIT(EXTENSION_AUTHN),
+                                      BIT(EXTENSION_AUTHZ),
+                                      BIT(EXTENSION_STATS) | BIT(EXTENSION_LAST)};
+    struct envoy_extensions extensions;
+
     t->readings = msg_new(m.arena);
     t->table_filters = msg_new(m.arena);
     t->refusing = msg_new(m.arena);
     t->has_refused_table =
         t->in->refused_routes && map_get(t->in->refused_routes, envoy_table_name(m.arena, l));
+    extensions = envoy_make_extensions(t, phases, COUNT(phases));
     (void)envoy_table_filter(m, STR(SCREEN_FILTER), MSG_LUA, false);
     envoy_trailers(t, m, l);
     envoy_address_policies(t, m, l);
-    envoy_extensions(t, m, l, BIT(EXTENSION_FIRST), false);
+    envoy_add_next_extensions(m, &extensions);
     envoy_authorizers(t, m, l, false);
-    envoy_extensions(t, m, l, BIT(EXTENSION_AUTHN), false);
+    envoy_add_next_extensions(m, &extensions);
     envoy_tokens(t, m, l);
-    envoy_extensions(t, m, l, BIT(EXTENSION_AUTHZ), false);
+    envoy_add_next_extensions(m, &extensions);
     envoy_policies(t, m, l, false);
-    envoy_extensions(t, m, l, BIT(EXTENSION_STATS) | BIT(EXTENSION_LAST), false);
+    envoy_add_next_extensions(m, &extensions);
     if (l->is_grpc_web)
         msg_extension(m, "http_filters[]", "envoy.filters.http.grpc_web", MSG_GRPC_WEB);
     if (l->http) { /* routes configure them */
@@ -183,7 +188,7 @@ static struct node *manager_of(const struct node *chain)
 
     while (filter && filter->next)
         filter = filter->next;
-    return str_eq(node_text(filter, "name"), STR(MANAGER_FILTER))
+    return str_eq(node_text(filter, "name"), STR(ENVOY_MANAGER_FILTER))
                ? node_path(filter, "typed_config")
                : NULL;
 }
@@ -218,7 +223,7 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
     envoy_mark_chain(t, chain, l, NULL);
     envoy_admit_balancers(chain, l);
     envoy_extensions(t, chain, l, BIT(EXTENSION_PHASES) - 1, true);
-    m = msg_extension(chain, "filters[]", MANAGER_FILTER, MSG_HTTP_CONNECTION_MANAGER);
+    m = msg_extension(chain, "filters[]", ENVOY_MANAGER_FILTER, MSG_HTTP_CONNECTION_MANAGER);
     msg_text(m, "stat_prefix", l->name);
     add_filters(t, m, l);
     envoy_routes(t, m, l);

@@ -1,198 +1,167 @@
-/* RateLimits as Envoy's local rate limits. Limits that respond alike share a filter.
- *
- * For each limit, it describes a request by a list of entries. The limit applies if that equals
- * one of its descriptors, in which an entry without a value gives each value its own bucket. */
+/* RateLimits as a Lua script. For each limit that applies to a request, it finds the key and asks
+ * the limit's listener (limiter.c). Slow limits come first, so that a request that they refuse
+ * takes nothing from the others. */
 #include "proxy/xds/envoy/parts.h"
 
-#define FILL_NS_MIN   50000000 /* of a token bucket, in Envoy */
-#define ALWAYS_PPM    1000000u
-#define NETWORK6_BITS 64u /* of a client's address: a host has all of a /64 to choose from */
-#define ABSENT        "-" /* requests without the key share a bucket */
+#define LIMITS_FILTER "weft.limits"
 
-/* Envoy fills a bucket continuously, so a longer interval with more tokens means the same. */
-static void fill_bucket(struct msg m, const struct limit *limit, uint64_t burst, uint64_t requests)
+/* A new limiter may still be starting, so a failed connection is repeated. */
+static const char limits_code[] =
+    "table.sort(limits, function(a, b) return a.rate < b.rate end)\n"
+    "local function hex_of(c) return ('%%%02x'):format(c:byte()) end\n"
+    "local function key_of(h, limit, notes)\n"
+    "  local key = limit.note and notes[limit.note]\n"
+    "  if limit.header then key = h:headers():getAtIndex(limit.header, 0) end\n"
+    "  if limit.claim then\n"
+    "    key = h:streamInfo():dynamicMetadata():get('" ENVOY_JWT_FILTER "')\n"
+    "    for _, step in ipairs(limit.claim) do key = type(key) == 'table' and key[step] end\n"
+    "  end\n"
+    "  if type(key) == 'number' then key = ('%.17g'):format(key) end\n"
+    "  if type(key) ~= 'string' then return '-' end\n"
+    "  if #key > 4096 then key = key:sub(1, 2048) .. key:sub(-2048) end\n"
+    "  return '=' .. key:gsub('[^%w]', hex_of)\n"
+    "end\n"
+    "local function ask(h, limit, key)\n"
+    "  local request = {[':method'] = 'GET', [':path'] = '/', [':authority'] = 'limit',\n"
+    "    ['x-envoy-retry-on'] = 'connect-failure', ['x-envoy-max-retries'] = '20',\n"
+    "    [limit.secret] = key}\n"
+    "  local options = {timeout_ms = 10000, trace_sampled = false, send_xff = false}\n"
+    "  local answer, counts = h:httpCall(limit.cluster, request, nil, options), {}\n"
+    "  local status = answer[':status']\n"
+    "  if status ~= '204' and status ~= '429' then error(limit.cluster .. ': ' .. status) end\n"
+    "  for name, value in pairs(limit.has_headers and answer or {}) do\n"
+    "    if name:find('^x%-ratelimit%-') then counts[name] = value end\n"
+    "  end\n"
+    "  return status == '204', counts\n"
+    "end\n"
+    "local function count(h)\n"
+    "  local notes = h:streamInfo():dynamicMetadata():get('" ENVOY_METADATA "') or {}\n"
+    "  local rule, least, told = h:metadata():get('" ENVOY_RULE "'), math.huge, nil\n"
+    "  for _, limit in ipairs(limits) do\n"
+    "    if (not limit.rule or limit.rule == rule) and (not limit.path or notes[limit.path]) then\n"
+    "      local has_room, counts = ask(h, limit, key_of(h, limit, notes))\n"
+    "      local left = tonumber(counts['x-ratelimit-remaining'] or '')\n"
+    "      if not has_room then\n"
+    "        counts[':status'], counts['x-envoy-ratelimited'] = limit.status, 'true'\n"
+    "        return counts\n"
+    "      end\n"
+    "      if left and left < least then least, told = left, counts end\n"
+    "    end\n"
+    "  end\n"
+    "  if told then h:streamInfo():dynamicMetadata():set('" LIMITS_FILTER "', 'told', told) end\n"
+    "end\n"
+    "function envoy_on_request(h)\n"
+    "  local ok, refusal = pcall(count, h)\n"
+    "  if not ok then h:logErr(tostring(refusal)) h:respond({[':status'] = '500'}, '') end\n"
+    "  if refusal then h:respond(refusal, 'local_rate_limited') end\n"
+    "end\n"
+    "function envoy_on_response(h)\n"
+    "  local notes = h:streamInfo():dynamicMetadata():get('" LIMITS_FILTER "')\n"
+    "  for name, value in pairs(notes and notes.told or {}) do h:headers():replace(name, value) "
+    "end\n"
+    "end\n";
+
+static void add_field(struct buf *b, const char *name, struct str text)
 {
-    const int64_t scale = (FILL_NS_MIN + limit->interval_ns - 1) / limit->interval_ns;
-
-    msg_uint(m, "max_tokens", burst);
-    msg_uint(m, "tokens_per_fill", MIN(requests * (uint64_t)scale, UINT32_MAX));
-    msg_duration(m, "fill_interval", limit->interval_ns * scale / 1000000);
+    buf_printf(b, "%s = ", name);
+    envoy_lua_string(b, text);
+    buf_adds(b, ", ");
 }
 
-static void add_entry(struct msg descriptor, const char *key, struct str value)
+static void add_claim(struct buf *b, struct str claim)
 {
-    struct msg m = msg_at(descriptor, "entries[]");
-
-    msg_word(m, "key", key);
-    msg_opt_text(m, "value", value);
-}
-
-/* The caller appends the path of the value. */
-static struct msg add_metadata(struct msg actions, const char *key, const char *filter)
-{
-    struct msg m = msg_at(actions, "actions[].metadata");
-
-    msg_word(m, "descriptor_key", key);
-    msg_word(m, "metadata_key.key", filter);
-    msg_word(m, "default_value", ABSENT);
-    return m;
-}
-
-static void add_claim(struct msg actions, struct str claim)
-{
-    struct msg m = add_metadata(actions, "key", ENVOY_JWT_FILTER);
     const bool is_url = str_has(claim, '/');
 
-    msg_word(m, "metadata_key.path[].key", ENVOY_JWT_PAYLOAD);
-    for (struct str step; !is_url && str_cut(&claim, '.', &step);)
-        msg_text(m, "metadata_key.path[].key", step.n ? step : STR(ABSENT));
-    msg_text(m, "metadata_key.path[].key", claim.n ? claim : STR(ABSENT));
+    buf_adds(b, "claim = {'" ENVOY_JWT_PAYLOAD "', ");
+    for (struct str step; !is_url && str_cut(&claim, '.', &step); buf_adds(b, ", "))
+        envoy_lua_string(b, step);
+    envoy_lua_string(b, claim);
+    buf_adds(b, "}, ");
 }
 
-static void add_key(struct translator *t, struct msg actions, struct msg descriptor,
-                    const struct limit *limit)
+static void add_key(struct translator *t, struct buf *b, const struct limit *limit)
 {
-    struct msg m;
-
     switch (limit->key) {
     case LIMIT_KEY_NONE:
-        return;
+        break;
     case LIMIT_KEY_ADDRESS:
-        if (t->listener->kind == LISTENER_INBOUND) {
-            msg_text(add_metadata(actions, "key", ENVOY_METADATA), "metadata_key.path[].key",
-                     envoy_reading(t, STR(ENVOY_NETWORK)));
-            break;
-        }
-        msg_uint(actions, "actions[].masked_remote_address.v6_prefix_mask_len", NETWORK6_BITS);
-        add_entry(descriptor, "masked_remote_address", STR_NONE);
-        return;
+        add_field(b, "note", envoy_reading(t, STR(ENVOY_NETWORK)));
+        break;
     case LIMIT_KEY_PRINCIPAL:
-        msg_text(add_metadata(actions, "key", ENVOY_METADATA), "metadata_key.path[].key",
-                 envoy_reading(t, STR(ENVOY_PEER)));
+        add_field(b, "note", envoy_reading(t, STR(ENVOY_PEER)));
         break;
     case LIMIT_KEY_HEADER:
-        m = msg_at(actions, "actions[].request_headers");
-        msg_text(m, "header_name", limit->header);
-        msg_word(m, "descriptor_key", "key");
-        msg_bool(m, "skip_if_absent", true);
+        add_field(b, "header", limit->header);
         break;
     case LIMIT_KEY_CLAIM:
-        add_claim(actions, limit->header);
+        add_claim(b, limit->header);
         break;
     }
-    add_entry(descriptor, "key", STR_NONE);
 }
 
-static void add_descriptors(struct translator *t, struct msg filter, const struct limit *limit)
+/* Each is a function of its own, because a Lua function can have only so many constants. */
+static void add_limit(struct translator *t, struct buf *b, const struct limit *limit)
 {
-    const struct str name =
-        arena_printf(filter.arena, "%.*s/%.*s", STR_ARG(limit->object), STR_ARG(limit->name));
-    struct msg actions = msg_at(filter, "rate_limits[]"), one = msg_at(filter, "descriptors[]"), m;
+    const struct envoy_limiter limiter = envoy_limiter(t, limit);
 
-    fill_bucket(msg_at(one, "token_bucket"), limit, limit->burst, limit->requests);
-    msg_text(actions, "actions[].generic_key.descriptor_value", name);
-    add_entry(one, "generic_key", name);
-    if (limit->rule.n) {
-        m = add_metadata(actions, "rule", ENVOY_METADATA);
-        msg_word(m, "metadata_key.path[].key", ENVOY_RULE);
-        msg_word(m, "source", "ROUTE_ENTRY");
-        add_entry(one, "rule", limit->rule);
-    }
-    if (limit->path_prefix.n) {
-        msg_text(add_metadata(actions, "path", ENVOY_METADATA), "metadata_key.path[].key",
-                 envoy_reading(t, limit->path_prefix));
-        add_entry(one, "path", STR("yes"));
-    }
-    if (limit->key == LIMIT_KEY_HEADER) /* for requests without it */
-        msg_put(filter, "descriptors[]", node_copy(filter.arena, one.node));
-    add_key(t, actions, one, limit);
+    buf_printf(b, "add(function() return {rate = %u / %lld, status = '%u', has_headers = %s, ",
+               limit->requests, (long long)limit->interval_ns, limit->status,
+               limit->has_headers ? "true" : "false");
+    add_field(b, "cluster", limiter.cluster);
+    add_field(b, "secret", limiter.header);
+    if (limit->rule.n)
+        add_field(b, "rule", limit->rule);
+    if (limit->path_prefix.n)
+        add_field(b, "path", envoy_reading(t, limit->path_prefix));
+    add_key(t, b, limit);
+    buf_adds(b, "} end)\n");
 }
 
-static bool responds_alike(const struct limit *a, const struct limit *b)
-{
-    return a->status == b->status && a->has_headers == b->has_headers;
-}
-
-/* For `first` and those of the later limits that respond alike. */
-static struct msg make_filter(struct translator *t, const struct listener *l,
-                              const struct limit *first)
-{
-    struct msg m = msg_any(msg_new(&t->arena), MSG_LOCAL_RATE_LIMIT),
-               header = msg_at(m, "response_headers_to_add[].header");
-    uint32_t keys = 0;
-
-    msg_text(m, "stat_prefix", first->object);
-    envoy_status(t, msg_at(m, "status"), first->status, 429,
-                 arena_printf(m.arena, "RateLimit %.*s", STR_ARG(first->object)));
-    msg_word(header, "key", "x-envoy-ratelimited");
-    msg_word(header, "value", "true");
-    /* Envoy requires a bucket for the requests to which no limit applies. */
-    fill_bucket(msg_at(m, "token_bucket"), first, UINT32_MAX, UINT32_MAX);
-    msg_bool(m, "always_consume_default_token_bucket", false);
-    for (const struct limit *limit = first; limit < l->limits + l->limit_count; limit++) {
-        if (!responds_alike(first, limit))
-            continue;
-        add_descriptors(t, m, limit);
-        keys = MAX(keys, limit->keys_max);
-    }
-    msg_uint(m, "max_dynamic_descriptors", keys); /* for each descriptor */
-    envoy_fraction(msg_at(m, "filter_enabled.default_value"), ALWAYS_PPM);
-    envoy_fraction(msg_at(m, "filter_enforced.default_value"), ALWAYS_PPM);
-    if (first->has_headers)
-        msg_word(m, "enable_x_ratelimit_headers", "DRAFT_VERSION_03");
-    return m;
-}
-
-/* In the route table, every change of a route or policy would fill the buckets. */
-static void add_filter(struct translator *t, struct msg manager, const struct listener *l,
-                       size_t number, struct msg config)
-{
-    envoy_discovered_filter(
-        t, manager,
-        &(struct discovered_filter){
-            .name = arena_printf(&t->arena, "%.*s.limits.%zu", STR_ARG(l->name), number),
-            .type = MSG_LOCAL_RATE_LIMIT,
-            .config = config});
-}
-
-static bool is_counted_at(const struct listener *l, const struct limit *limit)
+static void find_rules(const struct listener *l, struct map *rules)
 {
     for (size_t i = 0; l->http && i < l->http->vhost_count; i++) {
         const struct vhost *v = l->http->vhosts[i];
 
         for (size_t k = 0; k < v->route_count; k++) {
-            if (!v->routes[k].is_early_redirect && str_eq(v->routes[k].rule, limit->rule))
-                return true;
+            if (v->routes[k].rule.n > 0 && !v->routes[k].is_early_redirect)
+                map_put(rules, v->routes[k].rule, rules);
         }
     }
-    return limit->rule.n == 0;
 }
 
-/* Each filter chain has buckets of its own, and Envoy has no way to share them. */
-static void report_buckets(struct translator *t, const struct listener *l,
-                           const struct limit *limit)
+/* Empty if no limit applies at the listener. */
+static struct str make_script(struct translator *t, const struct listener *l)
 {
-    if (is_counted_at(l, limit) && map_put(&t->buckets, limit->bucket, t))
-        envoy_note(t, arena_printf(&t->arena, "RateLimit %.*s: Envoy counts requests separately %s",
-                                   STR_ARG(limit->object),
-                                   l->kind == LISTENER_GATEWAY
-                                       ? "for each port and HTTPS server of a gateway"
-                                       : "for each port, and for mutual TLS and plaintext"));
+    struct str script = STR_NONE;
+    struct map rules = {0};
+    struct buf b;
+
+    buf_init(&b, SIZE_MAX / 2); /* the size of the documents bounds it */
+    find_rules(l, &rules);
+    for (size_t i = 0; i < l->limit_count; i++) {
+        if (l->limits[i].rule.n == 0 || map_get(&rules, l->limits[i].rule))
+            add_limit(t, &b, &l->limits[i]);
+    }
+    if (b.n > 0)
+        script = arena_printf(&t->arena,
+                              "local limits = {}\n"
+                              "local function add(make) limits[#limits + 1] = make() end\n%.*s%s",
+                              STR_ARG(buf_str(&b)), limits_code);
+    map_done(&rules);
+    buf_done(&b);
+    return script;
 }
 
 void envoy_limits(struct translator *t, struct msg manager, const struct listener *l)
 {
-    size_t count = 0;
+    const struct str script = l->limit_count > 0 ? make_script(t, l) : STR_NONE;
 
-    for (size_t i = 0; i < l->limit_count; i++) {
-        size_t first = 0;
-
-        report_buckets(t, l, &l->limits[i]);
-        while (!responds_alike(&l->limits[first], &l->limits[i]))
-            first++;
-        if (first == i)
-            add_filter(t, manager, l, count++, make_filter(t, l, &l->limits[i]));
-    }
-    if (count == 0 && l->kind != LISTENER_OUTBOUND)
-        add_filter(t, manager, l, 0, (struct msg){0});
+    if (script.n > 0)
+        msg_text(envoy_table_entry(t, STR(LIMITS_FILTER), MSG_LUA_PER_ROUTE),
+                 "source_code.inline_string", script);
+    if (script.n > 0 && t->has_refused_table) /* the old table must not replace this one */
+        msg_text(envoy_table_filter(manager, STR(LIMITS_FILTER ".new"), MSG_LUA, true),
+                 "default_source_code.inline_string", script);
+    else if (script.n > 0 || l->kind != LISTENER_OUTBOUND)
+        (void)envoy_table_filter(manager, STR(LIMITS_FILTER), MSG_LUA, false);
 }

@@ -173,6 +173,34 @@ static void add_inbound_chains(struct translator *t, struct msg m, const struct 
     fill_inbound(t, add_chain(m, "raw_buffer", NULL), l, l->protocol == APP_HTTP, l->tls != NULL);
 }
 
+/* A Sidecar can leave out the protocol of a port. A caller could then defeat detection, by an empty
+ * line or a pause, and have a forged x-forwarded-client-cert relayed as TCP. So such a port takes
+ * only HTTP, unless services.d declares another protocol for it. */
+static const struct listener *without_detection(struct translator *t, const struct listener *l)
+{
+    enum app_protocol declared = APP_SNIFF;
+    struct listener *copy;
+
+    if (l->kind != LISTENER_INBOUND || l->protocol != APP_SNIFF)
+        return l;
+    for (size_t i = 0; i < t->in->self->service_count; i++) {
+        const struct local_service *s = &t->in->self->services[i];
+
+        if (str_eq(s->key, l->service) && s->listen.port == l->at.port)
+            declared = app_protocol_of(s->protocol);
+    }
+    if (declared == APP_TCP)
+        return l;
+    if (declared == APP_SNIFF)
+        envoy_problem(t,
+                      "%.*s: Envoy takes only HTTP at a port without a protocol; declare it in "
+                      "the Sidecar",
+                      STR_ARG(l->name));
+    copy = arena_copy(&t->arena, l, sizeof(*l));
+    copy->protocol = APP_HTTP;
+    return copy;
+}
+
 /* ---- gateways and callers ---- */
 
 /* The chains of a listener that goes by server name. */
@@ -318,6 +346,7 @@ void envoy_listeners(struct translator *t)
         if (edge_lacks_balancers(l))
             envoy_problem(t, EDGE_LACKS_BALANCERS);
         msg_word(m, "traffic_direction", l->kind == LISTENER_INBOUND ? "INBOUND" : "OUTBOUND");
+        l = without_detection(t, l);
         add_listener_filters(t, m, l);
         if (l->kind == LISTENER_INBOUND)
             add_inbound_chains(t, m, l);

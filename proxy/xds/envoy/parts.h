@@ -5,11 +5,13 @@
 #include "proxy/xds/envoy/config.h"
 #include "proxy/xds/msg.h"
 
-#define ENVOY_JWT_FILTER  "envoy.filters.http.jwt_authn"
-#define ENVOY_HTTP_RBAC   "envoy.filters.http.rbac"
-#define ENVOY_TCP_RBAC    "envoy.filters.network.rbac"
-#define ENVOY_JWT_PAYLOAD "payload" /* in its dynamic metadata */
-#define ENVOY_TLS_SOCKET  "envoy.transport_sockets.tls"
+#define ENVOY_JWT_FILTER     "envoy.filters.http.jwt_authn"
+#define ENVOY_HTTP_RBAC      "envoy.filters.http.rbac"
+#define ENVOY_TCP_RBAC       "envoy.filters.network.rbac"
+#define ENVOY_JWT_PAYLOAD    "payload" /* in its dynamic metadata */
+#define ENVOY_TLS_SOCKET     "envoy.transport_sockets.tls"
+#define ENVOY_MANAGER_FILTER "envoy.filters.network.http_connection_manager"
+#define ENVOY_LUA_METADATA   "envoy.filters.http.lua" /* what scripts can read of a route */
 #define ENVOY_SOCKET_KEY                                                                           \
     "socket" /* in metadata of an endpoint: ENVOY_PLAINTEXT, or a server name other than its       \
                 cluster's */
@@ -20,11 +22,11 @@
 /* Our namespace of metadata, and its keys. screen.c also sets ":authority", ":method" and ":path"
  * to lists of other spellings, and a limit's path prefix to "yes" if the request has it. */
 #define ENVOY_METADATA      "weft"
-#define ENVOY_RULE          "rule"       /* of a route: the name of its rule */
+#define ENVOY_RULE          "rule"       /* of a route, in ENVOY_LUA_METADATA: its rule */
 #define ENVOY_PEER          "peer"       /* the URI in the client's certificate */
 #define ENVOY_UNBELIEVED    "unbelieved" /* set if the caller of a service may not name a client */
 #define ENVOY_CLIENT        "client"     /* of a service, behind a listed proxy: family and bits */
-#define ENVOY_NETWORK       "network"    /* the IPv4 address of a service's client, or its /64 */
+#define ENVOY_NETWORK       "network"    /* the IPv4 address of the client, or its /64 */
 #define ENVOY_FIELD         "field "     /* before a header's name: the list of its values */
 #define ENVOY_JOINED        "joined "    /* the same: their text with commas, if it is repeated */
 #define ENVOY_PATH_RESOLVED "resolved"   /* these three are set along with ":path" */
@@ -35,6 +37,7 @@
 struct drains {
     struct msg record;
     struct map former_chains, former_grants, chains, grants;
+    struct map former_limits, limits, former_extensions, extensions;
     struct map revoked; /* the digests of identities that were revoked since -> non-NULL */
 };
 
@@ -53,7 +56,6 @@ struct translator {
     struct map made[XDS_TYPES]; /* name -> struct node * */
     /* bytes of a placeholder address -> struct workload *, whose name Envoy resolves */
     struct map host_names;
-    struct map buckets; /* limit.bucket -> non-NULL: a chain has it */
     struct drains drains;
     struct envoy_config *out;
     bool is_incomplete; /* a subscription was added, so all is done again */
@@ -144,6 +146,28 @@ void envoy_mark_chain(struct translator *t, struct msg chain, const struct liste
                       const struct tcp_route *tcp);
 void envoy_drains_end(struct translator *t);
 
+/* ---- former_chains.c ---- */
+
+/* The HTTP filters of a listener's extensions, in groups. */
+struct envoy_extensions {
+    struct str version;
+    const struct node *next;
+};
+
+/* Each group has the `phases` of envoy_extensions. */
+struct envoy_extensions envoy_make_extensions(struct translator *t, const unsigned *phases,
+                                              size_t count);
+void envoy_add_next_extensions(struct msg manager, struct envoy_extensions *e);
+
+/* ---- limiter.c ---- */
+
+struct envoy_limiter {
+    struct str cluster;
+    struct str header; /* that carries the key */
+};
+
+struct envoy_limiter envoy_limiter(struct translator *t, const struct limit *limit);
+
 /* ---- grants.c ---- */
 
 struct node *envoy_granted_callers(struct translator *t, const struct listener *l, bool is_tcp,
@@ -174,6 +198,7 @@ void envoy_routes(struct translator *t, struct msg manager, const struct listene
 struct str envoy_reading(struct translator *t, struct str key);
 /* Give the Lua filter of that name its script, after all filters that call envoy_reading. */
 void envoy_screen(struct translator *t, struct str filter, const struct listener *l);
+void envoy_lua_string(struct buf *b, struct str text); /* with its quotes */
 void envoy_trailers(struct translator *t, struct msg manager, const struct listener *l);
 void envoy_limits(struct translator *t, struct msg manager, const struct listener *l);
 void envoy_tokens(struct translator *t, struct msg manager, const struct listener *l);

@@ -185,7 +185,9 @@ static void offer_listeners(struct turn *t)
     offer(t, XDS_ROUTE, &r->staged[XDS_ROUTE], ADD);
     offer(t, XDS_LISTENER, &r->staged[XDS_LISTENER], ADD | REPLACE);
     for (size_t i = 0; (e = map_each(&r->offers[XDS_LISTENER], &i));) {
-        if (((const struct envoy_offer *)e->value)->is_unused)
+        /* The old routes still ask the listeners of their rate limits. */
+        if (((const struct envoy_offer *)e->value)->is_unused &&
+            !str_starts(e->key, STR(ENVOY_LIMITER_PREFIX)))
             withdraw(t, XDS_LISTENER, e);
     }
     envoy_resources_done(&r->staged[XDS_LISTENER]);

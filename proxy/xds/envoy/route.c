@@ -374,7 +374,8 @@ static void fill_route(struct translator *t, struct msg m, const struct vhost *v
     if (r->is_early_redirect || r->is_challenge)
         skip_filters(t, m);
     if (r->rule.n && t->listener->limit_count)
-        msg_text(m, "metadata.filter_metadata." ENVOY_METADATA "." ENVOY_RULE, r->rule);
+        msg_text(msg_entry(msg_at(m, "metadata.filter_metadata"), STR(ENVOY_LUA_METADATA)),
+                 ENVOY_RULE, r->rule);
     if (r->fault)
         fill_fault(per_filter(m, STR("envoy.filters.http.fault"), MSG_HTTP_FAULT), r->fault);
     if (r->cors)

@@ -116,7 +116,7 @@ static const char addresses_code[] =
     "  if forwarded and not is_believed then note('" ENVOY_UNBELIEVED "', 'yes') end\n"
     "  if client then note('" ENVOY_CLIENT "', bits_of(client)) end\n"
     "  if reads_network then\n"
-    "    local at = is_believed and info:downstreamRemoteAddress()\n"
+    "    local at = (is_believed or is_gateway) and info:downstreamRemoteAddress()\n"
     "    at = at or info:downstreamDirectRemoteAddress()\n"
     "    note('" ENVOY_NETWORK "', bits_of(client or ip_of(at)):sub(1, 65))\n"
     "  end\n"
@@ -211,6 +211,7 @@ static const char main_code[] =
     "  read_path(note, path)\n"
     "  if is_gateway then is_first = not (trusts_all or is_proxy(ip))\n"
     "  else is_first = not read_client(note, h:streamInfo(), forwarded) end\n"
+    "  if is_gateway and reads_network then read_client(note, h:streamInfo()) end\n"
     "  read_headers(note, headers, is_first)\n"
     "  if not (headers:get('x-forwarded-proto') or ''):find('^https?$') then\n"
     "    headers:replace('x-forwarded-proto', is_tls and 'https' or 'http')\n"
@@ -251,6 +252,11 @@ static void add_string(struct buf *b, const char *before, struct str text, bool 
     buf_printf(b, "%s'", before);
     add_characters(b, text, folds, false);
     buf_printf(b, "'%s", after);
+}
+
+void envoy_lua_string(struct buf *b, struct str text)
+{
+    add_string(b, "", text, false, "");
 }
 
 static void add_member(struct buf *b, struct str name)

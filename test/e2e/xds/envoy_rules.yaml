@@ -172,6 +172,7 @@ spec:
   - {match: [{uri: {exact: /e}}], route: [{destination: {host: many.test, subset: query, port: {number: 80}}}]}
   - {match: [{uri: {exact: /f}}], route: [{destination: {host: many.test, subset: source, port: {number: 80}}}]}
   - {match: [{uri: {exact: /g}}], redirect: {uri: /h, authority: example.com, scheme: https, port: 8443, redirectCode: 308}}
+  - {match: [{uri: {exact: /k}}], redirect: {port: 8443}, headers: {response: {remove: [location]}}}
   - {match: [{uri: {prefix: /i}}], redirect: {prefixRewrite: /j}}
   - directResponse: {status: 404, body: {bytes: AP8=}}
 ---

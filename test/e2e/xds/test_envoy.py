@@ -50,7 +50,8 @@ def m():
 
 
 def listener_at(state, port):
-    return next(x for x in state["listeners"].values() if x["address"]["socket_address"]["port_value"] == port)
+    ports = {x["address"].get("socket_address", {}).get("port_value"): x for x in state["listeners"].values()}
+    return ports[port]
 
 
 def chain_for(listener, name="", transport="raw_buffer", alpn=()):
@@ -158,7 +159,9 @@ def test_a_gateway_has_its_servers_and_rules(everything):
     tls = listener_at(state, 443)
     https = chain_for(tls, "example.com", "tls")
     assert https["transport_socket"]["typed_config"]["require_client_certificate"]
-    filters = [f["name"] for f in https["filters"][-1]["typed_config"]["http_filters"]]
+    filters = https["filters"][-1]["typed_config"]["http_filters"]
+    filters = [f["name"] for f in filters if not (f["name"].startswith("weft.lua.") and f.get("disabled"))]
+    filters = ["lua" if name.startswith("weft.lua.") else name for name in filters]
     assert [re.sub(r"^(weft|envoy.filters.http|https.443.*default)\.", "", name) for name in filters] == [
         "screen",
         "trailers",
@@ -175,7 +178,7 @@ def test_a_gateway_has_its_servers_and_rules(everything):
         "wasm",
         "fault",
         "cors",
-        "limits.0",
+        "limits",
         "router",
     ]
     passed = chain_for(tls, "db.passed.example.com", "tls")

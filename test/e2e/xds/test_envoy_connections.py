@@ -352,7 +352,6 @@ def test_counts_survive_changes_of_policies_and_routes(m):
             with connect(m, "friend", place) as other:
                 wait_until("the policy is gone", lambda other=other: ask(other, "/") == 200)
             assert ask(connection, GUARDED) == 429
-    assert "counts requests separately" in m.control.weft("status").stdout
     change(m, limit, False)
 
 

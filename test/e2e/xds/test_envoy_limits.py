@@ -188,7 +188,7 @@ def test_what_envoy_rejects_beyond_its_protos_is_left_out_and_reported(m, clean)
     assert [h for h in members(files, "header") if h["key"] == "x-path"] == [{"key": "x-path", "value": "-"}]
     assert members(files, "extension_filter") == []
     status = m.control.weft("status").stdout
-    for part in ("%QUERY_PARAM%", "%REQ_WITHOUT_QUERY% in headers", "status 420", "not as JSON", "labels of peers"):
+    for part in ("%QUERY_PARAM%", "%REQ_WITHOUT_QUERY% in headers", "not as JSON", "labels of peers"):
         assert part in status
 
 
