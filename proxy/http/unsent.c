@@ -9,7 +9,7 @@
 #define HEADER    STR(UNSENT_HEADER)
 #define OWN_ERROR STR("x-weft-error")
 #define WITHDRAWN STR("withdrawn")
-#define RECONNECT STR("reconnect")
+#define RECONNECT STR(UNSENT_RECONNECT)
 
 /* Only a 503, or the response to a gRPC call, can carry the header. */
 static bool may_carry(const struct exchange *x, const struct http_head *h)

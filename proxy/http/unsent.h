@@ -18,7 +18,8 @@
 
 #include "proxy/telemetry/outcome.h"
 
-#define UNSENT_HEADER "x-weft-unsent"
+#define UNSENT_HEADER    "x-weft-unsent"
+#define UNSENT_RECONNECT "reconnect" /* the third value */
 
 struct endpoint;
 struct exchange;

@@ -73,13 +73,14 @@ static bool can_serve(struct arena *a, const struct node *former, const struct n
     return scripts <= node_uint(node_path(former, "scripts"), str_cstr(group->key)) + SPARE_FILTERS;
 }
 
-/* Callers in the mesh repeat a request that was not delivered. */
+/* Callers in the mesh repeat the request on a new connection. */
 static struct str refusal(const struct listener *l)
 {
     if (l->kind != LISTENER_INBOUND)
         return STR("function envoy_on_request(h) h:respond({[':status'] = '503'}, '') end");
     return STR("function envoy_on_request(h)\n"
-               "  h:respond({[':status'] = '503', ['" UNSENT_HEADER "'] = '1'}, '')\n"
+               "  h:respond({[':status'] = '503',\n"
+               "             ['" UNSENT_HEADER "'] = '" UNSENT_RECONNECT "'}, '')\n"
                "end");
 }
 
