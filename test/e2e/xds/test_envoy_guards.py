@@ -1,10 +1,14 @@
 """What guards on an agent guards on Envoy. Each test asks an agent and a real Envoy under the same documents."""
 
 import contextlib
+import functools
 import http.client
 import itertools
 import json
+import os
 import random
+import re
+import shutil
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
@@ -12,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from envoy import CALLS, Envoy
 from fixtures.envoy_hosts import behind_envoy, document, gateway, listener
+from fixtures.wasm import MODULE
 from jwt import Issuer
 from mesh import APP, PATIENCE, Mesh, wait_until
 from peers import H2Caller, Origin
@@ -426,9 +431,6 @@ def test_rate_limits_have_their_keys_and_paths(m, clean):
     issuer = Issuer(m.dir, "a")
     tokens = document("RequestAuthentication", "jwt", {"jwtRules": [{"issuer": "a", "jwks": json.dumps(issuer.jwks)}]})
     m.apply(document("RateLimit", "limits", {"limits": limits}) + tokens)
-    m["envoy"].envoy.stop()  # shop may have a connection on a replaced chain; see the next test
-    m["envoy"].envoy.start().wait()
-    m.wait_service(m["shop"], "http://envoy:8080/")
     ann, bob = ({"authorization": f"Bearer {issuer.token(sub=user)}"} for user in ("ann", "bob"))
     calls = [
         ("/h", {"x-key": "1"}),
@@ -447,13 +449,69 @@ def test_rate_limits_have_their_keys_and_paths(m, clean):
         assert m["shop"].http(f"{url}/other").status == m["agent-edge"].http(f"{url}/p").status == 200
 
 
-def test_a_connection_on_a_replaced_chain_has_buckets_of_its_own(m, clean):
+def script(name, phase="AUTHN", mark=None, **at):
+    code = f"function envoy_on_request(h) h:headers():add('x-script', '{mark or name}') end"
+    return document("TrafficExtension", name, {**at, "phase": phase, "lua": {"inlineCode": code}})
+
+
+def test_a_limit_counts_once_for_all_chains(m, clean):
+    """A chain that is being drained, plaintext and mutual TLS."""
     with connect(m["visitor"], (m["envoy"].ip4, 8080)) as kept:
         assert exchange(kept)[0] == 200
-        m.apply(document("TrafficExtension", "any", {"lua": {"inlineCode": "function envoy_on_request() end"}}))
-        m.apply(document("RateLimit", "limits", {"limits": [{"name": "all", "requests": 1, "interval": "1h"}]}))
-        assert [ask(m, "envoy")[0] for _ in range(2)] == [200, 429]
-        assert exchange(kept)[0] == 200
+        m.apply(document("RateLimit", "limits", {"limits": [{"name": "all", "requests": 2, "interval": "1h"}]}))
+        first = m["shop"].http("http://envoy:8080/")
+        assert (first.status, first.headers["x-ratelimit-remaining"]) == (200, "1")
+        m.apply(script("any"))
+        body = b"a" * (3 << 20)  # it arrives while the limit is asked
+        with connect(m["visitor"], (m["envoy"].ip4, 8080)) as other:
+            other.sendall(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body))
+            assert other.recv(12) == b"HTTP/1.1 200"
+        assert ask(m, "envoy")[0] == 429
+        assert exchange(kept) == (429, b"local_rate_limited")
+        assert m["shop"].http("http://envoy:8080/").status == 429
+
+
+@pytest.mark.parametrize("place", [("envoy", 8080), ("envoy-edge", 80)], ids=["service", "gateway"])
+def test_new_extensions_reach_the_next_request_of_a_kept_connection(m, clean, place):
+    def marks(connection):
+        status, body = exchange(connection)
+        return "".join(re.findall(r'"x-script", ?"(.*?)"', body.decode())).replace(",", "") if status == 200 else status
+
+    at = EDGE if place[1] == 80 else {"selector": {"matchLabels": {"app": "envoy"}}}
+    lua = functools.partial(script, **at)
+    module = document("WasmPlugin", "module", {**at, "url": f"file://{shutil.copy(MODULE, m.dir)}"})
+    m.apply(plain_gateway("envoy") + lua("first", "AUTHZ", "0"))
+    for change, want in [
+        (lua("a") + lua("b"), "ab0"),
+        (lua("a", mark="A"), "Ab0"),
+        (lua("a", "STATS"), "b0a"),
+        (lua("c") + lua("d") + lua("e"), 503),  # no room
+        *[(module, 503)] * (os.environ.get("ENVOY_VERSION") != "1.36"),  # that build crashes on this module
+    ]:
+        with connect(m["visitor"], (m[place[0]].ip4, place[1])) as kept:
+            assert exchange(kept)[0] == 200
+            m.apply(change)
+            assert marks(kept) == want, change
+        assert m["shop"].http("http://envoy:8080/").status == ask(m, *place)[0] == 200, change
+
+
+def sidecar(name, *ingress):
+    return document("Sidecar", name, {"workloadSelector": {"labels": {"app": name}}, "ingress": ingress})
+
+
+def test_no_identity_is_forged_at_a_port_without_a_protocol(m, clean):
+    """Python's server accepts each of these request lines, and Envoy's detection does not."""
+    other = {"port": {"number": 8090}, "captureMode": "NONE", "defaultEndpoint": "127.0.0.1:8080"}
+    m.apply(sidecar("envoy", {"port": {"number": 8080}}, other) + sidecar("db", {"port": {"number": 3306}}))
+    for port, line in itertools.product((8080, 8090), (b" GET / HTTP/1.1", b"GET\t/ HTTP/1.1", b"GET\x1c/ HTTP/1.1")):
+        with connect(m["visitor"], (m["envoy"].ip4, port)) as connection, connection.makefile("rb") as answer:
+            connection.sendall(line + b"\r\nhost: a\r\nconnection: close\r\nx-forwarded-client-cert: forged\r\n\r\n")
+            assert b"forged" not in answer.read(), (port, line)
+        assert ask(m, "envoy", port)[0] == 200
+    assert m["shop"].http("http://envoy:8080/").status == 200
+    with connect(m["visitor"], (m["envoy"].ip4, 3306)) as connection:
+        assert connection.recv(1)
+    assert re.findall(r"(\d+)\|\|: Envoy takes only HTTP", m.control.weft("status").stdout) == ["8090"]
 
 
 def test_the_rate_limit_of_a_site_counts_each_address(m, clean):
