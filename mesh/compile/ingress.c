@@ -182,12 +182,6 @@ static bool has_gateway_port(const struct compiler *b, uint16_t port)
     return false;
 }
 
-/* Of a port that the Sidecar, if it lists any, leaves out. */
-static struct str protocol_beside(const struct inbound_builder *t, struct str protocol)
-{
-    return t->spec && t->spec->ingress_count ? STR("TCP") : protocol;
-}
-
 /* Clients come there with the mesh's TLS, which the application does not speak. */
 static void take_offered(struct inbound_builder *t, const struct offer *offer, const struct service_port *p)
 {
@@ -195,7 +189,7 @@ static void take_offered(struct inbound_builder *t, const struct offer *offer, c
     uint16_t target = model_target(s, p->number, p->target_port);
     struct inbound one = {.service = s,
                           .port = target,
-                          .protocol = protocol_beside(t, p->protocol),
+                          .protocol = p->protocol,
                           .app = addr_with_port(s->app, target),
                           .pool = t->spec ? t->spec->inbound_connection_pool : NULL,
                           .offer = offer,
@@ -238,7 +232,7 @@ void compile_inbound(struct compiler *b, const struct local_service *s)
         take_offers(&t);
     if ((t.spec && lists_port(t.spec, s->port)) || shared_port_is_anothers(b, s) || avoids_tls(t.spec, s))
         return;
-    registered.protocol = protocol_beside(&t, s->protocol);
+    registered.protocol = s->protocol;
     registered.pool = t.spec ? t.spec->inbound_connection_pool : NULL;
     why = compile_inbound_port(b, &registered);
     if (why)

@@ -148,7 +148,7 @@ static const struct field sidecar_fields[] = {
     {"ingress", FIELD_MESSAGES, SCHEMA_LIST(sidecar, ingress), .message = &ingress_schema, .most = 1024,
      .editor = EDITOR_NO_HOST_ACCESS,
      .meaning = "Ports that are served in place of the registered ones. Registered ports that "
-                "are not listed are still served as opaque TCP. Port 22 is refused."},
+                "are not listed are served as without this list. Port 22 is refused."},
     {"egress", FIELD_MESSAGES, SCHEMA_LIST(sidecar, egress), .message = &egress_schema,
      .editor = EDITOR_FREE, .meaning = "Services that are visible; all when not given."},
     {"inboundConnectionPool", FIELD_MESSAGE, SCHEMA_AT(sidecar, inbound_connection_pool),

@@ -86,7 +86,7 @@ TEST(ports_that_documents_add_to_a_workload_are_taken_in)
     world_done(&w);
 }
 
-TEST(ports_that_documents_add_are_bytes_where_a_sidecar_lists_others_and_not_taken_where_nothing_is_redirected)
+TEST(ports_that_documents_add_keep_their_protocol_where_a_sidecar_lists_others_and_not_taken_where_nothing_is_redirected)
 {
     struct world w;
 
@@ -99,7 +99,8 @@ TEST(ports_that_documents_add_are_bytes_where_a_sidecar_lists_others_and_not_tak
                     "spec: {ingress: [{port: {number: 5432, protocol: HTTP, name: db}}]}\n");
     world_compile(&w);
     CHECK_INT(snapshot_inbound(w.s, 5432)->protocol, APP_HTTP);
-    CHECK_INT(snapshot_inbound(w.s, 8001)->protocol, APP_TCP);
+    CHECK_INT(snapshot_inbound(w.s, 80)->protocol, APP_HTTP);
+    CHECK_INT(snapshot_inbound(w.s, 8001)->protocol, APP_HTTP);
     world_done(&w);
 }
 

@@ -665,10 +665,10 @@ TEST(ingress_takes_the_place_of_what_is_registered)
     CHECK_INT(l->mtls, MTLS_DISABLE);
     CHECK_STR(l->identity, "spiffe://cluster.local/ns/shop/sa/web");
     CHECK_TEXT(mesh_app(&m, 9000), "127.0.0.1:8080");
-    l = mesh_inbound(&m, 8080); /* left out: opaque, and no way around PeerAuthentication */
-    CHECK(l && l->protocol == APP_TCP && !l->http);
+    l = mesh_inbound(&m, 8080); /* left out: no way around the rules for requests or PeerAuthentication */
+    CHECK(l && l->protocol == APP_HTTP && l->http);
     CHECK_INT(l->mtls, MTLS_STRICT);
-    CHECK_TEXT(world_tcp(&m.w, l), "inbound|8080||");
+    CHECK_STR(l->cluster, "inbound|8080||");
     mesh_done(&m);
 }
 
