@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -129,6 +130,13 @@ bool added_make_tentative(const struct agent_state *a, struct local_service *s)
     return s->is_tentative;
 }
 
+/* Has the server said that the ports of refused services of services.d must be closed? */
+static bool must_close(const struct agent_state *a, const struct local_service *s)
+{
+    return a->uplink && a->uplink->refusals[0] && !a->uplink->never_revoked &&
+           agent_is_refused(a, s) && !added_has(a->settings.state_dir, s);
+}
+
 void added_follow_server(struct agent_state *a)
 {
     const char *dir = a->settings.state_dir;
@@ -142,10 +150,10 @@ void added_follow_server(struct agent_state *a)
             continue;
         arena_init(&arena);
         file = file_of_service(s, &arena);
-        if (agent_is_refused(a, s)) {
+        if (agent_is_refused(a, s) && !must_close(a, s)) {
             /* It may be renamed already. If not, an outage of the server closes the port. */
             (void)rename(path_of(dir, file, NEW, &arena), path_of(dir, file, REFUSED, &arena));
-        } else if (coverage_status(a->coverage, s) == COVERAGE_KNOWN ||
+        } else if (must_close(a, s) || coverage_status(a->coverage, s) == COVERAGE_KNOWN ||
                    (coverage_is_blocked(a->coverage, s) && !has_file(dir, s, REFUSED))) {
             remove_marks(dir, file, &arena);
             s->is_tentative = false;

@@ -3,7 +3,7 @@
  *
  * A new one is tentative: its port stays as it was while a server is asked, and if that refuses it.
  * If no server answers, the port closes, because a policy may exist. A new service of services.d
- * becomes tentative when the server refuses it (retained_ports.h).
+ * becomes tentative when the server refuses it, unless the mesh would guard it (retained_ports.h).
  *
  * Errors:    the functions return an HTTP status. After a failure, `report` has every problem and
  *            nothing has changed.
@@ -27,5 +27,5 @@ bool added_has(const char *state_dir, const struct local_service *s);
 void added_mark_tentative(struct agent_state *a);
 /* Set it for a service that the server refuses. Returns false if that cannot be stored. */
 bool added_make_tentative(const struct agent_state *a, struct local_service *s);
-/* Clear it where a server has accepted the service, or where none answers. */
+/* Clear it where a server has accepted the service or asks to close it, or where none answers. */
 void added_follow_server(struct agent_state *a);

@@ -116,8 +116,10 @@ static bool same_names(const struct map *a, const struct map *b)
 static void commit_refusals(struct link *l)
 {
     struct agent_state *a = l->agent;
-    bool is_same = same_names(&a->refused, &l->refusing);
+    bool is_same =
+        same_names(&a->refused, &l->refusing) && l->was_never_revoked == l->uplink.never_revoked;
 
+    l->was_never_revoked = l->uplink.never_revoked;
     l->uplink.is_registering = l->pace.at_ms != 0;
     l->uplink.offers_answered = l->uplink.offers_sent;
     if (l->refusing.count == 0)

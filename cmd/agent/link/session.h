@@ -56,7 +56,8 @@ struct link {
     struct agent_state *agent;
     struct link_options options;
     struct uplink uplink;
-    struct map refusing; /* the refusals of the answer under way; see state.refused */
+    struct map refusing;    /* the refusals of the answer under way; see state.refused */
+    bool was_never_revoked; /* uplink.never_revoked at the last whole answer */
     struct task task;
     struct timer retry, ping, pong, silence, report;
     struct timer pace;     /* runs while a registration is held back */

@@ -278,7 +278,8 @@ int join_services_judge(struct str answer, bool must_pass, struct arena *a, stru
                        "this host has joined, but the server refuses a service, so no file was "
                        "written and nothing was started: give the grant, and repeat this command");
     if (refused > 0)
-        printf("  warning    the agent closes the port of a service that is refused\n");
+        printf("  warning    the agent closes the port of a refused service if STRICT or a policy "
+               "would apply to it\n");
     return 0;
 }
 

@@ -2,15 +2,18 @@
 
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
+#include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/role_holder.h"
+#include "mesh/catalog/selectors.h"
 #include "mesh/catalog/sync.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
 #include "mesh/schema/instance_state.h"
 #include "mesh/schema/role.h"
+#include "mesh/snapshot/snapshot.h"
 #include "store/records/registry.h"
 
 #define TEXT_BYTES_MAX 1000 /* of a name in a refusal */
@@ -33,6 +36,25 @@ static void refuse(struct registration *o, struct str ns, struct str service, co
         (struct refusal){arena_str(&o->arena, str_sub(ns, 0, TEXT_BYTES_MAX)),
                          arena_str(&o->arena, str_sub(service, 0, TEXT_BYTES_MAX)),
                          arena_str(&o->arena, str_from(detail))};
+}
+
+static bool would_be_guarded(struct server_state *s, const struct local_service *svc)
+{
+    size_t count;
+    struct object *const *all = publish_objects(s->publish, &count);
+    bool is = catalog_mtls_mode(all, count, str_from(s->settings.root_namespace), svc->ns,
+                                &svc->labels, svc->port) == MTLS_STRICT;
+
+    for (size_t i = 0; i < count && !is; i++)
+        is = selectors_may_guard(publish_catalog(s->publish), all[i], svc);
+    return is;
+}
+
+static void refuse_service(struct server_state *s, struct registration *o,
+                           const struct local_service *svc, const char *detail)
+{
+    refuse(o, svc->ns, svc->name, detail);
+    o->refuses_guarded = o->refuses_guarded || (!svc->is_gateway && would_be_guarded(s, svc));
 }
 
 /* Where the service listens itself, else the host's address. */
@@ -126,9 +148,12 @@ static void read_services(struct server_state *s, const struct registry_host *h,
             refuse(o, ns, name, "too many services on this host");
             break;
         }
-        if (sync_read_registration(one, a, svc, &err) ||
-            registry_may(s->registry, h->id, svc->ns, svc->name, svc->account, &err)) {
+        if (sync_read_registration(one, a, svc, &err)) {
             refuse(o, ns, name, err.text);
+            continue;
+        }
+        if (registry_may(s->registry, h->id, svc->ns, svc->name, svc->account, &err)) {
+            refuse_service(s, o, svc, err.text);
             continue;
         }
         if (consul_bytes + svc->consul.n > LIMIT_CONSUL_HOST_BYTES) {
@@ -195,7 +220,7 @@ static struct registry_workload *select_services(struct server_state *s,
     while (registry_judge(s->registry, h->id, rows, out->service_count, &which, err)) {
         if (err->code == ERR_IO || err->code == ERR_FULL || which >= out->service_count)
             return NULL;
-        refuse(out, rows[which].ns, rows[which].service, err->text);
+        refuse_service(s, out, &out->services[which], err->text);
         leave_out(out, rows, which);
     }
     return rows;
@@ -243,7 +268,8 @@ int registration_set_address(struct server_state *s, struct str host_id, struct 
 
 bool registration_same_refusals(const struct registration *a, const struct registration *b)
 {
-    if (a->refusal_count != b->refusal_count || a->service_count != b->service_count)
+    if (a->refusal_count != b->refusal_count || a->service_count != b->service_count ||
+        a->refuses_guarded != b->refuses_guarded)
         return false;
     for (size_t i = 0; i < a->service_count; i++) {
         const struct labels *x = &a->services[i].ungranted, *y = &b->services[i].ungranted;

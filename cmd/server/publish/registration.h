@@ -24,6 +24,7 @@ struct registration {
     size_t service_count;
     struct refusal *refusals;
     size_t refusal_count;
+    bool refuses_guarded; /* STRICT or a policy would apply to a refused service */
 };
 
 void registration_init(struct registration *g);

@@ -33,7 +33,8 @@ static void send_refusal(struct session *x, const struct refusal *one)
     json_str(&w, "namespace", one->ns);
     json_str(&w, "service", one->service);
     json_str(&w, "detail", one->detail);
-    json_flag(&w, "neverRevoked", h && !h->had_revocation);
+    /* An agent keeps one value for all its refusals. */
+    json_flag(&w, "neverRevoked", h && !h->had_revocation && !x->registration.refuses_guarded);
     json_end(&w);
     session_send(x, &b);
 }

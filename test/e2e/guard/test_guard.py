@@ -456,6 +456,18 @@ def test_a_missing_grant_closes_only_a_port_that_the_mesh_has_served(when):
         assert "port 8085 is closed" in h.service("gone", 8085).weft("agent", "reload").stderr
 
 
+def test_a_missing_grant_closes_a_port_that_the_mesh_would_guard(plain):
+    m, h = plain, plain["web"]
+    m.apply(deny("web", "app: web"))
+    h.join(services="other")
+    wait_until("the agent says so", lambda: "port 8080 is closed" in problems(h))
+    assert answers(m, 8080) == 0
+    m.delete("authorizationpolicy", "deny-web")
+    wait_until("it is open", lambda: "port 8080 stays as it was" in problems(h) and answers(m, 8080) == 200)
+    m.apply(STRICT)
+    wait_until("it is closed again", lambda: "port 8080 is closed" in problems(h) and answers(m, 8080) == 0)
+
+
 def test_a_new_service_waits_for_its_rules_and_so_does_one_whose_labels_add_a_policy(plain):
     m, h = plain, plain["web"]
     h.app("till", 8085, APP).join()
