@@ -38,11 +38,20 @@ bool confine_is_locked(const struct object *stored);
  * in an editor's files. */
 void confine_change(const struct confinement *limits, const struct object_list *objects,
                     size_t deletion_count, struct findings *f);
+/* A team's part of a host. */
+struct confine_share {
+    struct confine_share *next;
+    struct str ns, host;
+};
+
 /* Record the teams that must keep to their part of a host, although the change takes a route of
  * another namespace from it. Call it before any change is committed. `namespaces` is empty for one
- * that no editor of some namespaces makes. */
+ * that no editor of some namespaces makes. `ended` gets the parts that the change ends. */
 int confine_keep_shares(const struct confinement *limits, const struct object_list *objects,
-                        size_t deletion_count, struct err *err) MUST_USE;
+                        size_t deletion_count, struct arena *a, struct confine_share **ended,
+                        struct err *err) MUST_USE;
+/* Forget these once the change is committed. After a failure, which is logged, they still hold. */
+void confine_end_shares(const struct server_state *s, const struct confine_share *ended);
 /* The one limit of an editor of all namespaces: an IdentityProvider could make it an
  * administrator. */
 void confine_providers(const struct validate_index *stored, const struct object_list *objects,

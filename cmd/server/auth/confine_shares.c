@@ -71,6 +71,8 @@ struct departure {
     struct map deleted;       /* a set of their labels */
     struct multimap left;     /* host in lower case -> those routes */
     struct map kept;          /* a set of NAMESPACE/HOST, of the routes that are not deleted */
+    struct arena *ended_arena;
+    struct confine_share *ended;
 };
 
 /* Would the editor of its namespace be refused the document with one rule for all of the host? */
@@ -150,15 +152,19 @@ static int keep_part(struct departure *d, const struct object *o, struct str hos
 
 static int end_part(struct departure *d, const struct object *o, struct str host, struct err *err)
 {
-    struct store *store = d->limits.server->store;
+    struct arena *a = d->ended_arena;
+    struct confine_share *share;
     struct str holder;
 
-    if (share_row_get(store, o->meta.ns, host, &d->arena, &holder, err))
+    if (share_row_get(d->limits.server->store, o->meta.ns, host, &d->arena, &holder, err))
         return -1;
     if (holder.n == 0 || map_get(&d->kept, key_of(d, o, host)) ||
         (d->author.n > 0 && is_part(d, o, host)))
         return 0;
-    return share_row_put(store, o->meta.ns, host, STR_NONE, err);
+    share = ARENA_NEW(a, struct confine_share);
+    *share = (struct confine_share){d->ended, arena_str(a, o->meta.ns), arena_str(a, host)};
+    d->ended = share;
+    return 0;
 }
 
 typedef int host_fn(struct departure *d, const struct object *o, struct str host, struct err *err);
@@ -195,9 +201,10 @@ static void find_moved(struct departure *d, const struct object_list *objects,
 }
 
 int confine_keep_shares(const struct confinement *limits, const struct object_list *objects,
-                        size_t deletion_count, struct err *err)
+                        size_t deletion_count, struct arena *a, struct confine_share **ended,
+                        struct err *err)
 {
-    struct departure d = {.limits = *limits, .author = limits->namespaces};
+    struct departure d = {.limits = *limits, .author = limits->namespaces, .ended_arena = a};
     int rc = 0;
 
     find_moved(&d, objects, deletion_count);
@@ -211,10 +218,21 @@ int confine_keep_shares(const struct confinement *limits, const struct object_li
     }
     for (size_t i = 0; rc == 0 && i < d.moved.count; i++)
         rc = each_host(&d, d.moved.items[i], end_part, err);
+    *ended = d.ended;
     map_done(&d.kept);
     multimap_done(&d.left);
     map_done(&d.deleted);
     editor_done(&d.editor);
     arena_done(&d.arena);
     return rc ? err_wrap(err, "the shares of a host cannot be recorded; nothing was changed") : 0;
+}
+
+void confine_end_shares(const struct server_state *s, const struct confine_share *ended)
+{
+    struct err err;
+
+    for (; ended; ended = ended->next) {
+        if (share_row_put(s->store, ended->ns, ended->host, STR_NONE, &err))
+            log_error("a host counts as shared host=%.*s: %s", STR_ARG(ended->host), err.text);
+    }
 }

@@ -654,7 +654,8 @@ static enum change_outcome keep_shares(struct change *x)
 {
     const struct confinement limits = confinement_of(x);
 
-    return confine_keep_shares(&limits, &x->objects, x->deletion_count, &x->result->err)
+    return confine_keep_shares(&limits, &x->objects, x->deletion_count, x->arena, &x->ended_shares,
+                               &x->result->err)
                ? CHANGE_FAILED
                : next_stage(x);
 }
@@ -748,6 +749,7 @@ static enum change_outcome commit(struct change *x)
     x->result->revision += x->is_committed;
     if (!x->is_committed && end_wait(x))
         return CHANGE_FAILED;
+    confine_end_shares(x->to->server, x->ended_shares);
     x->to->server->stats.applies++;
     return CHANGE_DONE;
 }

@@ -71,6 +71,7 @@ struct change {
     struct revision_comparison comparison;
     struct revision_change *restored; /* the source and the age of each restored object */
     struct reopening *reopening;
+    struct confine_share *ended_shares;
     struct commit *commit;
     bool is_committed;
     bool was_queued; /* etcd alone decides its outcome */

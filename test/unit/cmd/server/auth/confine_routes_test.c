@@ -199,6 +199,12 @@ static void check_beyond(struct teams *t, const char *document)
         fail_msg("%s%.*s", document, STR_ARG(r.text));
 }
 
+static bool fail_commit(struct change *x)
+{
+    x->result->revision--;
+    return true;
+}
+
 TEST(a_team_keeps_to_its_part_when_the_other_route_is_gone)
 {
     static const struct match all = ALL, part = PREFIX("/depot"), less = PREFIX("/depot/a");
@@ -224,6 +230,10 @@ TEST(a_team_keeps_to_its_part_when_the_other_route_is_gone)
                                         : RULES("shop", "a", "mesh", "web", ""));
         check_beyond(&t, whole);
         team_apply(&t.m, t.editor, document_with(a, is_route, "depot", "a", less), 200);
+        server_change(&t.m)->deleting = true;
+        t.m.change.examine = fail_commit;
+        CHECK_INT(server_commit(&t.m, whole), CHANGE_FAILED);
+        check_beyond(&t, whole);
         team_call(&t.m, t.editor, "DELETE", depot, NULL, 200);
         check_beyond(&t, whole);
         /* Once it was given the whole host, that is like any other of its own. */
