@@ -344,3 +344,7 @@ int ledger_restored_at(struct store *s, int64_t *at_ms, struct err *err);
 /* A host of which only its own row is left (registry_encode_host), which the caller has found to be genuine: it joined after the
  * backup was made and before that was restored. ERR_DENIED: it did not. ERR_CONFLICT: another host has its name. */
 int ledger_readmit_host(struct store *s, struct str row, const struct ledger_audit *audit, struct arena *a, struct err *err);
+/* The same for a row of this database's own epoch: the host joined after a snapshot, to which the
+ * server was reset. The audit log must reach back to the join, and not know the host. */
+int ledger_readmit_forgotten_host(struct store *s, struct str row, const struct ledger_audit *audit,
+                                  struct arena *a, struct err *err);

@@ -480,25 +480,64 @@ int ledger_restored_at(struct store *s, int64_t *at_ms, struct err *err)
     return rc;
 }
 
-int ledger_readmit_host(struct store *s, struct str row, const struct ledger_audit *audit,
-                        struct arena *a, struct err *err)
+/* Sets *out if this database can have lost the host. */
+typedef int loss_test(struct store *s, const struct registry_host *h, struct arena *a, bool *out,
+                      struct err *err);
+
+static int has_joined_since_backup(struct store *s, const struct registry_host *h, struct arena *a,
+                                   bool *out, struct err *err)
+{
+    struct node *restored;
+    int64_t seq;
+
+    if (ledger_get_row(s, STR(RESTORED), "a restore", a, &restored, &seq, err))
+        return -1;
+    *out = seq && h->created_ms > row_number(restored, "backup_ms") &&
+           h->created_ms <= row_number(restored, "at_ms");
+    return 0;
+}
+
+/* Each removal of a host has a row that names its id. */
+static int is_unknown_to_log(struct store *s, const struct registry_host *h, struct arena *a,
+                             bool *out, struct err *err)
+{
+    const char *id = arena_printf(a, "(%.*s)", STR_ARG(h->id)).p;
+    bool is_named = false;
+    int64_t before = 0;
+    int rc = 0;
+
+    for (size_t n = PAGE; rc == 0 && n == PAGE && !is_named && !*out;) {
+        struct ledger_row *rows;
+        struct arena page = {0};
+
+        rc = ledger_audit_list(s, before, PAGE, &page, &rows, &n, err);
+        for (size_t i = 0; rc == 0 && i < n && !is_named && !*out; i++) {
+            is_named = str_contains(rows[i].audit.object, id);
+            *out = !is_named && rows[i].audit.now_ms < h->created_ms;
+            before = rows[i].number;
+        }
+        arena_done(&page);
+    }
+    return rc;
+}
+
+static int readmit(struct store *s, struct str row, loss_test *test,
+                   const struct ledger_audit *audit, struct arena *a, struct err *err)
 {
     struct ledger_carried taken = {0};
     struct registry_host h;
-    struct node *restored;
-    bool is_here = false, has_returned = false, is_removed;
-    int64_t seq;
+    bool is_here = false, has_returned = false, is_lost = false, is_removed;
 
     if (registry_decode_host(row, a, &h, err) ||
-        ledger_get_row(s, STR(RESTORED), "a restore", a, &restored, &seq, err) ||
         ledger_apply_revocations(s, &h, a, &is_removed, err) ||
         has_row(s, registry_host_path(a, h.id), a, &is_here, err) ||
         has_row(s, returned_path(a, h.id), a, &has_returned, err))
         return -1;
-    if (!seq || is_removed || (has_returned && !is_here) ||
-        h.created_ms <= row_number(restored, "backup_ms") ||
-        h.created_ms > row_number(restored, "at_ms") || ledger_ejected(s, h.id) ||
-        ledger_ejected(s, h.pin))
+    is_removed = is_removed || (has_returned && !is_here) || ledger_ejected(s, h.id) ||
+                 ledger_ejected(s, h.pin);
+    if (!is_removed && test(s, &h, a, &is_lost, err))
+        return -1;
+    if (!is_lost)
         return err_set(err, ERR_DENIED,
                        "this host is no member (any more); join it again with a new token");
     if (merge_host(s, NULL, row, audit, a, &taken, err))
@@ -509,6 +548,18 @@ int ledger_readmit_host(struct store *s, struct str row, const struct ledger_aud
                      err, ERR_CONFLICT,
                      "another host has the name %.*s by now; join this one again with a new token",
                      STR_ARG(h.name));
+}
+
+int ledger_readmit_host(struct store *s, struct str row, const struct ledger_audit *audit,
+                        struct arena *a, struct err *err)
+{
+    return readmit(s, row, has_joined_since_backup, audit, a, err);
+}
+
+int ledger_readmit_forgotten_host(struct store *s, struct str row, const struct ledger_audit *audit,
+                                  struct arena *a, struct err *err)
+{
+    return readmit(s, row, is_unknown_to_log, audit, a, err);
 }
 
 int ledger_carry_over(struct store *s, struct store *before, const struct ledger_audit *audit,

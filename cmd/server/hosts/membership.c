@@ -85,11 +85,12 @@ static int readmit(struct server_state *s, struct serve_request *r, struct str h
     if (seal(s, row, epoch, ours, err))
         return -1;
     if (!hex_decode(node_text(body, "seal"), theirs, sizeof(theirs)) || !hash_eq(theirs, ours) ||
-        registry_decode_host(row, a, &h, err) || !str_eq(h.id, host_id) ||
-        str_eq(epoch, str_from(store_epoch(s->store))))
+        registry_decode_host(row, a, &h, err) || !str_eq(h.id, host_id))
         return refuse(err);
     role_audit(s, r, "host.join", a, &audit);
-    return ledger_readmit_host(s->store, row, &audit, a, err);
+    return str_eq(epoch, str_from(store_epoch(s->store)))
+               ? ledger_readmit_forgotten_host(s->store, row, &audit, a, err)
+               : ledger_readmit_host(s->store, row, &audit, a, err);
 }
 
 void membership_readmit(struct server_state *s, struct serve_request *r, struct str host_id)

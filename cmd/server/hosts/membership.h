@@ -1,10 +1,9 @@
-/* Hosts that a restored server does not know, because they joined after its backup was made.
+/* Hosts that a restored server does not know, because they joined after its backup or snapshot.
  *
  * Flow:      after each hello an agent gets the row of its host, with this mesh's seal. If it is
  *            later refused as no member, it presents the row, and a restored server readmits it.
- * Safety:    only a row of another epoch is accepted, so a host that this database removed stays
- *            out, as does one with a known ejection. Agents return the ejections that a restore
- *            has lost (ejections.h).
+ * Safety:    a host that this database removed stays out, as does one with a known ejection.
+ *            Agents return the ejections that a restore has lost (ejections.h).
  * Threads:   the server's loop.
  */
 #pragma once

@@ -807,6 +807,34 @@ TEST(a_host_that_the_backup_does_not_know_comes_back_by_its_row)
     world_close(&before);
 }
 
+TEST(a_snapshot_takes_back_only_a_host_that_its_audit_log_does_not_know)
+{
+    enum { LOST, REMOVED, LOG_TOO_SHORT, CASES };
+
+    for (int i = 0; i < CASES; i++) {
+        struct world w = world_open(), before = world_open();
+        struct ledger_token t = token_of("t", 3);
+        struct ledger_join j = join_of(&before, "t", 1);
+        struct ledger_audit at = by_alice;
+        struct registry_host h;
+        struct str row;
+
+        add_token(&before, &t);
+        test_ok(spend(&before, &j, &h, NULL), &before.err, __FILE__, __LINE__);
+        row = registry_encode_host(&before.arena, &h);
+        if (i != LOG_TOO_SHORT)
+            OK(ledger_audit_write(w.store, &at, &w.err));
+        at.now_ms = NOW + 5000;
+        at.object = arena_printf(&w.arena, "host a (%.*s)", STR_ARG(i == REMOVED ? h.id : STR("b")));
+        OK(ledger_audit_write(w.store, &at, &w.err));
+        CHECK_INT(ledger_readmit_forgotten_host(w.store, row, &at, &w.arena, &w.err) == 0,
+                  i == LOST);
+        CHECK_INT(world_count(&w, "/reg/host/"), i == LOST);
+        world_close(&w);
+        world_close(&before);
+    }
+}
+
 TEST(a_host_that_came_back_after_a_restore_stays_out_when_it_is_removed)
 {
     struct world w = world_open(), before = world_open();
