@@ -2,13 +2,29 @@
 
 #include <stdlib.h>
 
-#include "mesh/base/array.h"
+#include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/entitlement.h"
+#include "mesh/derive/derive.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/virtual_service.h"
 #include "mesh/schema/identity.h"
+
+struct listing {
+    const struct catalog_input *in;
+    struct arena arena;
+    struct map words;           /* a set */
+    struct multimap by_gateway; /* NAMESPACE/NAME of a Gateway -> identities, as struct str */
+    struct map pairs;           /* the same as a set */
+};
+
+static bool selects(const struct object *o, const struct local_service *s)
+{
+    return o->meta.kind->id == KIND_GATEWAY && gateway_reaches(o, s->ns) &&
+           entitlement_selects_gateway(s, o->meta.ns, &((const struct gateway *)o->spec)->selector);
+}
 
 static enum gateway_reach reach_of(const struct catalog_input *in, const struct local_service *s)
 {
@@ -22,9 +38,7 @@ static enum gateway_reach reach_of(const struct catalog_input *in, const struct 
     for (size_t i = 0; i < in->object_count; i++) {
         const struct object *o = in->objects[i];
 
-        if (o->meta.kind->id != KIND_GATEWAY || !gateway_reaches(o, s->ns) ||
-            !entitlement_selects_gateway(s, o->meta.ns,
-                                         &((const struct gateway *)o->spec)->selector))
+        if (!selects(o, s))
             continue;
         if (!gateway_is_scoped(o) || str_eq(o->meta.ns, in->root_namespace))
             return GATEWAY_OF_MESH;
@@ -33,12 +47,108 @@ static enum gateway_reach reach_of(const struct catalog_input *in, const struct 
     return reach;
 }
 
+static void believe(struct listing *l, struct str ns, struct str identity)
+{
+    map_put(&l->words, arena_printf(&l->arena, "%.*s=%.*s", STR_ARG(ns), STR_ARG(identity)), l);
+}
+
+static void note_gateways(struct listing *l, const struct local_service *s, struct str identity)
+{
+    struct arena *a = &l->arena;
+
+    believe(l, s->ns, identity);
+    for (size_t i = 0; i < l->in->object_count; i++) {
+        const struct object *o = l->in->objects[i];
+        struct str key;
+
+        if (!selects(o, s))
+            continue;
+        key = arena_printf(a, "%.*s/%.*s", STR_ARG(o->meta.ns), STR_ARG(o->meta.name));
+        if (!map_put(&l->pairs, arena_printf(a, "%.*s %.*s", STR_ARG(key), STR_ARG(identity)), l))
+            multimap_add(&l->by_gateway, key, arena_copy(a, &identity, sizeof(identity)));
+    }
+}
+
+/* An editor may name the services of others only in a private document outside of "default",
+ * or with their ReferenceGrant. No revision has written a derived document. */
+static bool may_be_of_team(const struct listing *l, const struct object *o)
+{
+    const struct virtual_service *vs = o->spec;
+    bool is_private = vs->export_to_count > 0;
+
+    for (size_t i = 0; i < vs->export_to_count; i++)
+        is_private &= !str_eq(vs->export_to[i], STR("*"));
+    return is_private && !str_eq(o->meta.ns, STR("default")) &&
+           !str_eq(o->meta.ns, l->in->root_namespace) &&
+           !(derive_is_reserved(o->meta.name) && o->meta.revision == 0);
+}
+
+static void find_namespaces(struct listing *l, const struct object *o, struct map *out)
+{
+    const struct virtual_service *vs = o->spec;
+    const size_t count = may_be_of_team(l, o) ? 0 : vs->http_count;
+
+    map_put(out, o->meta.ns, l);
+    for (size_t k = 0; k < count; k++) {
+        const struct http_rule *r = &vs->http[k];
+
+        if (r->delegate && r->delegate->ns.n > 0)
+            map_put(out, r->delegate->ns, l);
+        for (size_t i = 0; i < r->route_count; i++) {
+            struct str rest = r->route[i].destination.host, name, ns;
+
+            if (str_cut(&rest, '.', &name) && str_cut(&rest, '.', &ns) &&
+                str_starts(rest, STR("svc.")))
+                map_put(out, ns, l);
+        }
+    }
+}
+
+static void follow_routes(struct listing *l, const struct object *o)
+{
+    const struct virtual_service *vs = o->spec;
+    struct map namespaces = {0};
+    const struct map_entry *e;
+
+    for (size_t i = 0; i < vs->gateways_count; i++) {
+        const struct multimap_list identities =
+            multimap_get(&l->by_gateway, model_gateway_ref(&l->arena, vs->gateways[i], o->meta.ns));
+
+        if (identities.count > 0 && namespaces.count == 0)
+            find_namespaces(l, o, &namespaces);
+        for (size_t k = 0; k < identities.count; k++) {
+            for (size_t n = 0; (e = map_each(&namespaces, &n));)
+                believe(l, e->key, *(const struct str *)identities.items[k]);
+        }
+    }
+    map_done(&namespaces);
+}
+
+static struct str join_sorted(const struct map *words, struct arena *a)
+{
+    struct str *all = mem_array(words->count + 1, sizeof(*all)), list;
+    const struct map_entry *e;
+    size_t count = 0;
+    struct buf text;
+
+    for (size_t i = 0; (e = map_each(words, &i));)
+        all[count++] = e->key;
+    qsort(all, count, sizeof(*all), str_compare);
+    buf_init(&text, SIZE_MAX);
+    for (size_t i = 0; i < count; i++)
+        buf_printf(&text, "%s%.*s", i ? " " : "", STR_ARG(all[i]));
+    list = arena_str(a, buf_str(&text));
+    buf_done(&text);
+    mem_free(all);
+    return list;
+}
+
 struct str gateway_identities_list(const struct catalog_input *in, enum gateway_reach reach,
                                    struct arena *a)
 {
-    struct str *all = NULL, list;
-    size_t count = 0, cap = 0;
+    struct listing l = {.in = in};
     struct buf text;
+    struct str list;
 
     buf_init(&text, SIZE_MAX);
     for (size_t i = 0; i < in->registered_count; i++) {
@@ -47,39 +157,40 @@ struct str gateway_identities_list(const struct catalog_input *in, enum gateway_
         if (reach_of(in, s) != reach)
             continue;
         identity_service(&text, in->trust_domain, s->ns, s->account);
-        ARRAY_PUSH(all, count, cap, arena_str(a, buf_str(&text)));
+        if (reach == GATEWAY_OF_NAMESPACE)
+            note_gateways(&l, s, arena_str(&l.arena, buf_str(&text)));
+        else
+            map_put(&l.words, buf_str(&text), &l);
         buf_clear(&text);
     }
-    if (count > 1)
-        qsort(all, count, sizeof(*all), str_compare);
-    for (size_t i = 0; i < count; i++) {
-        if (i == 0 || !str_eq(all[i], all[i - 1]))
-            buf_printf(&text, "%s%.*s", i ? " " : "", STR_ARG(all[i]));
+    for (size_t i = 0; l.pairs.count > 0 && i < in->object_count; i++) {
+        if (in->objects[i]->meta.kind->id == KIND_VIRTUAL_SERVICE)
+            follow_routes(&l, in->objects[i]);
     }
-    list = arena_str(a, buf_str(&text));
+    list = join_sorted(&l.words, a);
     buf_done(&text);
-    mem_free(all);
+    map_done(&l.pairs);
+    multimap_done(&l.by_gateway);
+    map_done(&l.words);
+    arena_done(&l.arena);
     return list;
 }
 
 struct str gateway_identities_for(const struct catalog *c, const struct str *namespaces,
                                   size_t count, struct arena *a)
 {
-    struct str list;
-    struct buf text;
+    struct str rest = c->namespace_gateways, one, ns, list;
+    struct map words = {0};
 
-    buf_init(&text, SIZE_MAX);
-    buf_add(&text, c->gateway_identities);
-    for (size_t i = 0; c->namespace_gateways.n > 0 && i < count; i++) {
-        const struct str start = arena_printf(a, "spiffe://%.*s/ns/%.*s/", STR_ARG(c->trust_domain),
-                                              STR_ARG(namespaces[i]));
-
-        for (struct str rest = c->namespace_gateways, one; str_next(&rest, ' ', &one);) {
-            if (str_starts(one, start))
-                buf_printf(&text, "%s%.*s", buf_str(&text).n ? " " : "", STR_ARG(one));
+    while (str_next(&rest, ' ', &one) && str_cut(&one, '=', &ns)) {
+        for (size_t i = 0; i < count; i++) {
+            if (str_eq(ns, namespaces[i]))
+                map_put(&words, one, &words);
         }
     }
-    list = arena_str(a, buf_str(&text));
-    buf_done(&text);
+    for (rest = c->gateway_identities; rest.n > 0 && str_next(&rest, ' ', &one);)
+        map_put(&words, one, &words);
+    list = join_sorted(&words, a);
+    map_done(&words);
     return list;
 }

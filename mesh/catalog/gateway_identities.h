@@ -2,7 +2,8 @@
  *
  * Any host can declare a gateway. It counts if it was granted that role, or if a Gateway selects it
  * by labels that were granted (entitlement.h). A team can write a Gateway that is limited to its
- * namespace, so the gateways of such a document count only there.
+ * namespace, so the gateways of such a document count only there, and in the namespaces that its
+ * routes lead to. A route to another namespace counts only if a team cannot write it by itself.
  *
  * Threads:   pure, any.
  */
@@ -12,7 +13,8 @@
 
 enum gateway_reach { GATEWAY_OF_NOBODY, GATEWAY_OF_NAMESPACE, GATEWAY_OF_MESH };
 
-/* Return those of one reach, sorted and each once, with blanks between them. */
+/* Return those of one reach, sorted and each once, with blanks between them. One of a namespace is
+ * listed as NAMESPACE=IDENTITY for each namespace that believes it. */
 struct str gateway_identities_list(const struct catalog_input *in, enum gateway_reach reach,
                                    struct arena *a);
 /* Return those that a host with services in these namespaces believes. */
