@@ -102,8 +102,9 @@ static bool get_scheme(const struct http_head *h, struct str *scheme)
            (str_eq(*scheme, STR("http")) || str_eq(*scheme, STR("https")));
 }
 
-/* Take the client's address from x-forwarded-for, which a trusted proxy has written. */
-static void set_remote(struct exchange *x, const struct http_head *h)
+/* Take the client's address from x-forwarded-for, which a trusted proxy has written. `is_first`:
+ * the request enters the mesh here. */
+static void set_remote(struct exchange *x, const struct http_head *h, bool is_first)
 {
     const struct listener *l = x->info.listener;
     struct str list;
@@ -111,8 +112,8 @@ static void set_remote(struct exchange *x, const struct http_head *h)
     if (http_count(h, STR("x-forwarded-for")) == 0)
         return;
     list = http_list(h, STR("x-forwarded-for"), false, &x->arena);
-    x->info.remote = l->kind == LISTENER_GATEWAY ? edge_forwarded_client(l, list, l->trusted_hops)
-                                                 : edge_client_of_service(l, list);
+    x->info.remote = is_first ? edge_forwarded_client(l, list, l->trusted_hops)
+                              : edge_client_of_service(l, list);
 }
 
 static bool names_client(const struct http_head *h)
@@ -161,8 +162,10 @@ static void judge_named_client(struct exchange *x, struct http_head *h)
     char ip[ADDR_TEXT_MAX];
 
     if (c->kind == LISTENER_INBOUND && may_name_client(x)) {
-        set_remote(x, h);
+        set_remote(x, h, false);
     } else if (c->kind == LISTENER_INBOUND) {
+        if (edge_lists_proxy(x->info.listener, &c->remote)) /* as at a gateway */
+            set_remote(x, h, true);
         http_remove_alike(h, STR(EXTERNAL_ADDRESS));
     } else if (edge_is_gateway(s, snapshot_caller_identity(s, x->info.listener))) {
         http_remove_alike(h, STR(EXTERNAL_ADDRESS));
@@ -183,7 +186,7 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
     struct str value;
 
     if (at_edge && is_believed)
-        set_remote(x, h);
+        set_remote(x, h, true);
     else if (!at_edge && names_client(h))
         judge_named_client(x, h);
     if (!is_believed || !get_scheme(h, &value))
