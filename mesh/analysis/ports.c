@@ -186,9 +186,12 @@ void ports_report(struct world *w, const struct check *c, const struct object *o
             "that is the port of the service; write %u, on which the application listens",
             s.leads_to);
     else if (s.example)
-        x->hint = arena_printf(c->f->arena, "the application listens on %u", s.example);
+        x->hint = arena_printf(
+            c->f->arena,
+            "the application listens on %u; before a move, name both ports in one rule", s.example);
     else
-        x->hint = STR("write a port of a Gateway, to which clients connect, such as 80 or 443");
+        x->hint = STR("write a port of a Gateway, to which clients connect, such as 80 or 443; for "
+                      "a new port, apply this together with its Gateway");
 }
 
 static void note_token(void *arg, enum attribute a, struct str value, const struct node *at)

@@ -522,14 +522,33 @@ static void check_entrances(const struct review *x, const struct coverage *c)
     }
 }
 
-/* An editor is not told of the policies of other teams, nor held up by them. */
+/* An editor is not told of the policies of other teams, nor held up by them, unless the route uses
+ * their gateway. */
+static bool is_binding_at(struct world *w, const struct object *policy, const struct entrance *e)
+{
+    const struct validate_scope *scope = w->scope;
+    const struct object *last = NULL;
+    bool is = world_is_binding(w, policy->meta.ns);
+    struct str ns;
+
+    for (; e && !is && world_may_search(w, 1); last = e->gateway, e = e->next) {
+        is = str_eq(policy->meta.ns, e->gateway->meta.ns);
+        if (e->gateway == last || gateway_is_scoped(e->gateway) || !scope || !scope->gateway_ns ||
+            !is_at_gateway(w, policy, e))
+            continue;
+        for (size_t i = 0; !is && scope->gateway_ns(scope->arg, e->gateway, &i, &ns);)
+            is = str_eq(policy->meta.ns, ns);
+    }
+    return is;
+}
+
 static void compare_coverage(const struct review *x, const struct object *policy)
 {
     struct world *w = x->w;
     const struct object_meta *m = &policy->meta;
     struct coverage c = {.policy = policy, .fields = BY_NAMES | BY_PORT};
 
-    if (!world_is_binding(w, m->ns))
+    if (!is_binding_at(w, policy, x->route->before))
         return;
     c.former = world_touched(w, m->kind->id, m->ns, m->name) ? world_replaced(w, m) : policy;
     if (!c.former || !selectors_may_restrict(c.former))
@@ -704,7 +723,7 @@ static bool check_newcomer(const struct review *x, const struct entrance *e)
          i++) {
         n.policy = is_wildcard ? all.items[i] : naming.list.items[i];
         if (is_allow(n.policy) || !selectors_may_restrict(n.policy) ||
-            !world_is_binding(x->w, n.policy->meta.ns))
+            !is_binding_at(x->w, n.policy, &(struct entrance){.gateway = e->gateway}))
             continue;
         if (is_wildcard)
             authorization_each_value(n.policy->spec, check_below_wildcard, &n);

@@ -470,6 +470,16 @@ static void check_outside(struct world *w, const struct trial *t, struct finding
     trial_set(t, true);
 }
 
+/* A document that comes back must not take a route from under a policy that stays. */
+static void check_coverage(struct world *w, const struct trial *t, struct findings *f)
+{
+    const size_t unsafe = f->unsafe;
+
+    site_coverage_check(w, t->before, f);
+    if (f->unsafe > unsafe && w->scope && w->scope->restores == RESTORES_SOME)
+        findings_refuse_unsafe(f);
+}
+
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f)
 {
@@ -498,7 +508,7 @@ void validate_change(struct validate_index *index, const struct object_list *tou
     check_repetition(&w, &t, f);
     if (f->errors == errors) {
         check_all(&w, &written, f);
-        site_coverage_check(&w, t.before, f);
+        check_coverage(&w, &t, f);
     }
     for (size_t i = 0; i < touched->count; i++) {
         if (t.replaced[i])

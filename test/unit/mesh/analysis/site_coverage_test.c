@@ -49,12 +49,14 @@ static size_t list_workloads(void *arg, struct arena *a, struct known_workload *
     return COUNT(names);
 }
 
+static enum restoration restores;
+
 /* Return the code of the error that a change causes, or 0. Its last documents are deleted. An
  * editor of `team` is not told of a.test. */
 static int refusal_for(const char *team, const char *stored, const char *sent, size_t deletions)
 {
-    const struct validate_scope scope = {.workloads = list_workloads,
-                                         .own_namespaces = str_from(team)};
+    const struct validate_scope scope = {
+        .workloads = list_workloads, .own_namespaces = str_from(team), .restores = restores};
     struct derivation *derived;
     struct validate_index *index = validate_index_new(STR("cluster.local"));
     struct docs old, d;
@@ -73,7 +75,8 @@ static int refusal_for(const char *team, const char *stored, const char *sent, s
     for (const struct finding *x = d.findings.first; x; x = x->next) {
         if (x->severity == SEVERITY_ERROR)
             code = (int)x->code;
-        CHECK(!*team || !(str_contains(x->detail, "a.test") || x->object.n));
+        CHECK(!*team || !str_contains(x->detail, "a.test"));
+        CHECK(!*team || x->object.n == 0 || (deletions == 0 && str_contains(x->object, team)));
     }
     validate_index_free(index);
     derivation_free(derived);
@@ -353,4 +356,49 @@ TEST(an_administrators_documents_hold_up_an_editor_and_those_of_other_teams_do_n
         if ((refusal_for("shop", rows[i].stored, rows[i].deleted, 1) == 0) != rows[i].passes)
             fail_msg("row %zu", i);
     }
+}
+
+#define FOR_ALL(ns)              GATEWAY(ns, "", "edge", SERVER("80", "'*'"))
+#define OF_DEPOT(gateway, hosts) ROUTES("r", "depot", gateway, hosts, "web", "")
+#define OFFICE(ns, host)                                                                           \
+    DENY_IN(ns, "office", "to: [{operation: {hosts: [" host "], ports: ['80'], paths: [/a]}}]")
+
+TEST(an_editor_keeps_the_policies_of_the_owner_of_its_gateway)
+{
+    enum { LEAVES = FIND_SITE_LEAVES_POLICY, AVOIDS = FIND_HOST_AVOIDS_POLICY };
+    static const struct {
+        const char *stored, *sent;
+        int code;
+    } rows[] = {
+        {FOR_ALL("shop") OF_DEPOT("shop/a", "b.test") OFFICE("shop", "b.test"),
+         OF_DEPOT("shop/a", "b.test, c.test"), AVOIDS},
+        {FOR_ALL("shop") OF_DEPOT("shop/a", "b.test") OFFICE("shop", "d.test"),
+         OF_DEPOT("shop/a", "b.test, c.test"), 0},
+        /* Another team's gateway has the label, but no grant for it. */
+        {FOR_ALL("infra") OF_DEPOT("infra/a", "b.test") OFFICE("shop", "b.test"),
+         OF_DEPOT("infra/a", "b.test, c.test"), 0},
+        {GATEWAY("shop", "", "edge", SERVER("81", "'*'")) OFFICE("shop", "b.test"),
+         OF_DEPOT("shop/a", "b.test"), LEAVES},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const int code = refusal_for("depot", rows[i].stored, rows[i].sent, 0);
+
+        if (code != rows[i].code)
+            fail_msg("row %zu: %d", i, code);
+    }
+}
+
+TEST(only_a_rollback_of_everything_takes_a_site_from_under_a_policy)
+{
+    static const char stored[] = BEFORE DENY("edge", "hosts: [a.test], ports: ['80']");
+    int some, all;
+
+    restores = RESTORES_SOME;
+    some = refusal_of(stored, NEW_PORT);
+    restores = RESTORES_ALL;
+    all = refusal_of(stored, NEW_PORT);
+    restores = RESTORES_NOTHING;
+    CHECK_INT(some, FIND_SITE_LEAVES_POLICY);
+    CHECK_INT(all, 0);
 }
