@@ -11,7 +11,7 @@
 #include "mesh/os/problems.h"
 
 #define SEARCH_PAUSE_MS 100  /* before the connections are searched again for the same user */
-#define BEHIND_PAUSE_MS 1000 /* between searches for an application, which list all connections */
+#define BEHIND_PAUSE_MS 1000 /* between searches that can only lead to a note */
 
 /* These start the programs of whoever asks, so a program that they have started has no unit. */
 #define SHARED_UNITS                                                                               \
@@ -146,7 +146,7 @@ static bool is_program_account(const struct people *p, uint32_t user)
     for (size_t i = 0; i < p->count; i++) {
         const struct program *x = &p->programs[i];
 
-        if (x->user == user || x->worker == user || x->behind == user)
+        if (x->user == user || x->worker == user)
             return true;
     }
     return false;
@@ -191,22 +191,50 @@ static void note_client(const struct local_client *c, void *arg)
     }
 }
 
-/* A caller that has either a unit or a connection of the program may have been meant. */
+/* The id of a cgroup is never used again. */
+static struct people_group *find_group(struct people *p, uint64_t id)
+{
+    struct people_group *g;
+
+    for (g = p->groups; g < p->groups + PEOPLE_GROUPS; g++) {
+        if (g->id == id)
+            return g;
+    }
+    g = &p->groups[p->next_group++ % PEOPLE_GROUPS];
+    *g = (struct people_group){.id = id};
+    find_unit(id, g->unit);
+    return g;
+}
+
+static bool is_known_application(struct people *p, const struct socket_owner *caller)
+{
+    bool is = false;
+
+    for (size_t i = 0; i < p->count * PEOPLE_BEHIND_MAX && !is; i++)
+        is = p->programs[i / PEOPLE_BEHIND_MAX].behind[i % PEOPLE_BEHIND_MAX] == caller->user;
+    return is && *find_group(p, caller->group)->unit;
+}
+
+/* A caller that has either a unit or a connection of the program may have been meant. Each unit
+ * has its own pause, so that a busy worker does not use up the searches of the application. */
 static bool is_behind_program(struct people *p, const struct socket_owner *caller, int64_t now_ms)
 {
     struct front_search search = {p, NULL};
-    char unit[OWNER_UNIT_BYTES], subject[32];
-    int64_t *due_ms;
+    struct people_group *group = find_group(p, caller->group);
+    const char *unit = group->unit;
+    int64_t *due_ms = *unit ? &group->due_ms : &p->behind_due_ms;
+    char subject[32];
 
-    find_unit(caller->group, unit);
-    due_ms = &p->behind_due_ms[*unit != 0];
     if (p->count == 0 || now_ms < *due_ms)
         return false;
-    *due_ms = now_ms + BEHIND_PAUSE_MS;
+    *due_ms = now_ms + (*unit ? SEARCH_PAUSE_MS : BEHIND_PAUSE_MS);
     local_clients_list(&p->sockets, caller->user, note_client, &search);
     (void)snprintf(subject, sizeof(subject), "user %u", caller->user);
     if (search.found && *unit) {
-        search.found->behind = caller->user;
+        uint32_t *behind = search.found->behind;
+
+        memmove(behind + 1, behind, (PEOPLE_BEHIND_MAX - 1) * sizeof(*behind));
+        behind[0] = caller->user;
         problem_clear_on(str_from(subject), PROBLEM_NOTE);
         return true;
     }
@@ -224,7 +252,7 @@ static bool serves_calls(struct people *p, const struct socket_owner *caller, in
         return false;
     for (size_t i = 0; i < p->count; i++)
         find_worker(p, &p->programs[i], caller->user);
-    if (is_program_account(p, caller->user) || is_behind_program(p, caller, now_ms))
+    if (is_program_account(p, caller->user))
         return true;
     p->missed_user = caller->user;
     p->missed_ms = now_ms;
@@ -253,10 +281,11 @@ bool people_have(struct people *p, struct owners *o, const struct socket_owner *
     if (!has_person_id(p, caller->user))
         return false;
     (void)pthread_mutex_lock(&p->lock);
-    is_person = !is_program(p, o, caller);
+    is_person = !is_program(p, o, caller) && !is_known_application(p, caller);
     for (size_t i = 0; is_person && i < p->count; i++) /* it may have just begun to listen */
         find_listener(p, &p->programs[i]);
-    is_person = is_person && !is_program(p, o, caller) && !serves_calls(p, caller, now_ms);
+    is_person = is_person && !is_program(p, o, caller) && !serves_calls(p, caller, now_ms) &&
+                !is_behind_program(p, caller, now_ms);
     (void)pthread_mutex_unlock(&p->lock);
     return is_person;
 }

@@ -6,14 +6,15 @@
  * remembered while nothing listens, and another person's account replaces it only from a unit. A
  * unit with the service's name counts from the start.
  *
- * The program may be a proxy. So an account counts too once it calls from a systemd service while
- * it serves a connection of the program. Without a unit, any person could ask the program for one.
+ * The program may be a proxy. So an account's systemd services count too, once one of them calls
+ * while the account serves a connection of the program. Its other processes do not, because the
+ * proxy may have further sites, and any person could ask it for a connection.
  *
  * Flow:      cmd/agent sets the programs, has them looked at now and then, and saves the findings.
  *            proxy/http/client.c asks once for each connection. People have rules of their own,
  *            which are compiled when the first one calls and asks for PEOPLE_KEY.
  * Threads:   any. A system account needs no lock and no system call.
- * Limits:    PEOPLE_PROGRAMS_MAX.
+ * Limits:    PEOPLE_PROGRAMS_MAX, PEOPLE_BEHIND_MAX.
  */
 #pragma once
 
@@ -27,6 +28,10 @@
 /* Limit (Hosts): Instances of a host's default service whose programs are recognized by their port.
  * If exceeded: Further ones call as the host if they have a person's account and another unit. */
 #define PEOPLE_PROGRAMS_MAX 64u
+/* Limit (Hosts): Persons' accounts of applications behind the program of a default service.
+ * If exceeded: The one that was recognized first calls as the host until it is recognized again. */
+#define PEOPLE_BEHIND_MAX 8u
+#define PEOPLE_GROUPS     32u /* that are remembered */
 
 /* The application of one instance. Root stands for an account that is not known. */
 struct program {
@@ -35,11 +40,19 @@ struct program {
     char socket[108]; /* the path of a Unix socket, or empty */
     uint32_t user;    /* of the listening socket */
     uint32_t worker;  /* that accepts the connections of root's socket */
-    uint32_t behind;  /* of the application to which the program passes its calls */
+    /* Those of the applications to which the program passes calls, the newest first. */
+    uint32_t behind[PEOPLE_BEHIND_MAX];
     bool has_listened;
     char unit[OWNER_UNIT_BYTES];
     uint64_t group;           /* for which `unit` was found */
     uint32_t inode, accepted; /* the listening socket, and that for which `worker` was found */
+};
+
+/* The cgroup of a caller. */
+struct people_group {
+    uint64_t id;
+    char unit[OWNER_UNIT_BYTES]; /* empty: it has none, or a shared one */
+    int64_t due_ms;              /* of its next search, if it has a unit */
 };
 
 struct people {
@@ -53,7 +66,9 @@ struct people {
     struct sockdiag sockets;
     uint32_t missed_user; /* who was last not found among the workers */
     int64_t missed_ms;
-    int64_t behind_due_ms[2]; /* of the next search for a caller without and with a unit */
+    int64_t behind_due_ms; /* of the next search for a caller without a unit */
+    struct people_group groups[PEOPLE_GROUPS];
+    size_t next_group;
 };
 
 void people_init(struct people *p);

@@ -60,9 +60,11 @@ static void load(struct programs *p)
         struct program x = {.port = (uint16_t)read_number(n, "port", UINT16_MAX),
                             .user = read_number(n, "user", USER_MAX),
                             .worker = read_number(n, "worker", USER_MAX),
-                            .behind = read_number(n, "behind", USER_MAX),
                             .has_listened = node_is_true(n, "listened")};
+        const struct node *user = node_first(n, "behind");
 
+        for (size_t i = 0; user && i < COUNT(x.behind); i++, user = user->next)
+            x.behind[i] = (uint32_t)str_uint_or_zero(user->text, USER_MAX);
         str_fit(x.unit, sizeof(x.unit), node_text(n, "unit"));
         NEXT_SLOT(p->items, p->count, COUNT(p->items)) = x;
     }
@@ -85,7 +87,10 @@ static bool save(struct programs *p)
         json_uint(&w, "port", p->items[i].port);
         json_uint(&w, "user", p->items[i].user);
         json_uint(&w, "worker", p->items[i].worker);
-        json_uint(&w, "behind", p->items[i].behind);
+        json_array(&w, "behind");
+        for (size_t k = 0; k < PEOPLE_BEHIND_MAX && p->items[i].behind[k]; k++)
+            json_uint(&w, NULL, p->items[i].behind[k]);
+        json_end(&w);
         json_flag(&w, "listened", p->items[i].has_listened);
         json_cstr(&w, "unit", p->items[i].unit);
         json_end(&w);
@@ -146,7 +151,6 @@ size_t programs_add_users(const struct programs *p, uint32_t *users, size_t coun
     for (size_t i = 0; i < p->count; i++) {
         add_user(&list, room, p->items[i].user);
         add_user(&list, room, p->items[i].worker);
-        add_user(&list, room, p->items[i].behind);
     }
     for (size_t i = 0; i < p->system.count; i++)
         add_user(&list, room, p->system.items[i]);

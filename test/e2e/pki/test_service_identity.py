@@ -370,8 +370,12 @@ def test_an_application_behind_the_program_calls_as_its_service(m, lone, user, a
         with connection(SYSTEM):
             wait_until("status names it", is_named)
             wait_until("it is the service", lambda: calls_as(lone, user, unit=unit) == "lone")
-    assert [calls_as(lone, account) for account in (user, PERSON)] == ["lone", "host"]
     assert f"user {user}" not in str(lone.status()["notes"])
+    lone.settle()
+    lone.agent.stop()
+    lone.start_agent().settle()
+    assert [calls_as(lone, account, unit=unit) for account in (user, PERSON)] == ["lone", "host"]
+    assert calls_as(lone, user) == "host"
 
 
 def test_a_person_who_leaves_at_once_is_not_the_service(m, lone):
