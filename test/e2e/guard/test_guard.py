@@ -464,7 +464,7 @@ def test_a_missing_grant_closes_a_port_that_the_mesh_would_guard(plain):
     assert answers(m, 8080) == 0
     m.delete("authorizationpolicy", "deny-web")
     wait_until("it is open", lambda: "port 8080 stays as it was" in problems(h) and answers(m, 8080) == 200)
-    m.apply(STRICT)
+    m.apply(STRICT.replace("safe", "web"))
     wait_until("it is closed again", lambda: "port 8080 is closed" in problems(h) and answers(m, 8080) == 0)
 
 
