@@ -687,6 +687,23 @@ def test_a_mislabelled_container_is_closed_while_its_service_would_be_guarded(m,
 
 
 @LONG
+def test_labels_in_the_network_of_the_host_close_no_port_of_sshd(m):
+    def is_open():
+        return m["stranger"].http(f"http://{box.ip4}:2222/", timeout=1).status == 200
+
+    box = m["box"]
+    m.apply(lax("AuthorizationPolicy", {}))
+    box.must("docker run -d --name typo --label weft.service=lax/api:2222 --network host box sleep 9999")
+    wait_until("it is closed", lambda: "its port 2222 is closed" in str(box.container_problems()))
+    box.must("systemd-run --unit sshd python3 -m http.server 2222")
+    wait_until("sshd can be reached", is_open)
+    assert "2222 is closed" not in str(box.container_problems())
+    box.must("docker rm -f typo; systemctl stop sshd")
+    m.delete("authorizationpolicies", "api", "lax")
+    wait_until("the problem ends", lambda: "container-refused" not in box.container_problems())
+
+
+@LONG
 def test_the_agent_has_no_access_to_the_runtime_and_misses_its_watcher(m):
     box = m["box"]
     assert json.loads(box.must("weft agent containers"))["errors"] == []
