@@ -212,17 +212,42 @@ static const struct node *find_port(const struct node *service, const struct map
     return NULL;
 }
 
-/* The gateway's agent closes a port of localhost, unless a service has it. That is secured. */
-static int examine_localhost(struct securing *s, struct str port)
+/* Only an agent that captures can close a port. */
+static int check_guards(struct securing *s, const struct map *hosts, struct str port)
 {
     struct call *c = s->call;
+    const struct map_entry *e;
+    int code = -1;
+
+    for (size_t i = 0; code < 0 && (e = map_each(hosts, &i));) {
+        code = publish_fetch(c, arena_printf(&c->arena, "/v1/hosts/%.*s", STR_ARG(e->key)).p, "");
+        if (code < 0 && (tree_has(c->root, "version", STR("envoy")) ||
+                         tree_has(c->root, "capture", STR("off"))))
+            code = tell_error(c->args, EXIT_CONFLICT,
+                              "whoever reaches port %.*s of %.*s bypasses the restrictions of the "
+                              "site, and that host has no guard to close it; bind the program to "
+                              "127.0.0.1 and add --force",
+                              STR_ARG(port), STR_ARG(e->key));
+    }
+    return code;
+}
+
+/* The gateway's agent closes a port of localhost, unless a service has it. That is secured. */
+static int examine_localhost(struct securing *s, struct str host, struct str port)
+{
+    struct call *c = s->call;
+    const bool is_new = !map_get(&s->restricted, host);
     struct map hosts = {0};
+    bool has_service = false;
     int code = publish_fetch(c, "/v1/sites", publish_parameter(c, "named", s->plan->label));
 
     if (code >= 0)
         return code;
     find_gateway_hosts(s, c->root, &hosts);
-    code = publish_fetch(c, "/v1/endpoints", "");
+    if (is_new && !s->is_forced)
+        code = check_guards(s, &hosts, port);
+    if (code < 0)
+        code = publish_fetch(c, "/v1/endpoints", "");
     for (const struct node *n = code < 0 ? node_first(c->root, "items") : NULL; n && code < 0;
          n = n->next) {
         const struct node *found = find_port(n, &hosts, port);
@@ -235,7 +260,15 @@ static int examine_localhost(struct securing *s, struct str port)
         tree_set(&c->arena, to, "host", fqdn);
         tree_set(&c->arena, to, "port.number", node_text(found, "number"));
         code = examine(s, to);
+        has_service = true;
     }
+    if (is_new && !has_service)
+        node_append(s->plan->kept,
+                    node_string(&c->arena,
+                                arena_printf(&c->arena,
+                                             "the guard on the gateway's host closes port %.*s at "
+                                             "all addresses but loopback",
+                                             STR_ARG(port))));
     map_done(&hosts);
     return code;
 }
@@ -254,7 +287,7 @@ static int examine_address(struct securing *s, struct str host)
     if (!entry || str_starts(address, STR("unix:")))
         return -1;
     if (addr_parse_ip(address, &ip) && addr_is_loopback(&ip))
-        return examine_localhost(s, port);
+        return examine_localhost(s, host, port);
     return refuse_outside(
         s, host,
         arena_printf(&s->call->arena, "port %.*s of %.*s", STR_ARG(port), STR_ARG(address)));
