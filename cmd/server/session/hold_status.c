@@ -137,8 +137,15 @@ static struct str describe_loss(const struct server_state *s, const struct summa
                         STR_ARG(lost.n ? lost : STR("later changes")));
 }
 
+/* What to do besides repeating revocations. */
+static const char *other_step(const struct summary *m)
+{
+    return m->lacks_documents ? "apply the missing documents, " : "";
+}
+
 /* Empty unless revocations are missing. */
-static struct str describe_revocations(const struct hold *h, struct arena *a)
+static struct str describe_revocations(const struct hold *h, const struct summary *m,
+                                       struct arena *a)
 {
     const int64_t lost_ms = h->server->lost_revocation_ms;
     const int64_t known_ms = hold_revocations_last(&h->revocations, lost_ms);
@@ -148,10 +155,10 @@ static struct str describe_revocations(const struct hold *h, struct arena *a)
     return arena_printf(a,
                         "revocations of operators, join tokens, labels or grants are missing, "
                         "made %s%.*s%sup to %.*s. Older operators and join tokens do not work "
-                        "for now: repeat the revocations on the server, then run weft agree",
+                        "for now: %srepeat the revocations on the server, then run weft agree",
                         known_ms ? "since " : "",
                         STR_ARG(known_ms ? format_time(known_ms, a) : STR("")),
-                        known_ms ? " and " : "", STR_ARG(format_time(lost_ms, a)));
+                        known_ms ? " and " : "", STR_ARG(format_time(lost_ms, a)), other_step(m));
 }
 
 /* ---- the API ---- */
@@ -167,8 +174,10 @@ void hold_write_cause(const struct server_state *s, struct json_writer *w)
     summarize(&s->sessions->hold, &m);
     json_str(w, "held",
              s->lost_revocation_ms
-                 ? STR("the server is behind its hosts; repeat the revocations that it has lost, "
-                       "then run weft agree")
+                 ? arena_printf(&a,
+                                "the server is behind its hosts; %srepeat the revocations that it "
+                                "has lost, then run weft agree",
+                                other_step(&m))
              : hold_refusal(s)
                  ? STR("the server is behind its hosts; apply the missing documents, or give them "
                        "up with weft agree")
@@ -219,7 +228,7 @@ void hold_write(const struct server_state *s, struct json_writer *w)
         map_put(&m.changes, arena_printf(&a, "revision %lld (counts as confirmed)", unconfirmed),
                 &m);
     if (s->lost_revocation_ms)
-        map_put(&m.openings, describe_revocations(&s->sessions->hold, &a), &m);
+        map_put(&m.openings, describe_revocations(&s->sessions->hold, &m, &a), &m);
     json_bool(w, "held", hold_is_on(s));
     write_set(w, "newerHosts", &m.newer);
     write_set(w, "uncomparedHosts", &m.uncompared);
@@ -280,7 +289,7 @@ static void raise_cause(struct hold *h, const struct summary *m, struct arena *a
     if (m->newer.count > 0 && h->server->lost_revocation_ms)
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
                       "the server is behind, so no host gets its rules: %.*s",
-                      STR_ARG(describe_revocations(h, a)));
+                      STR_ARG(describe_revocations(h, m, a)));
     else if (m->newer.count > 0)
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
                       "the server is behind, so no host gets its rules. Newer ones%.*s are on "
