@@ -110,6 +110,21 @@ static bool names_parameters(const struct condition *c, const struct pattern *pa
     return false;
 }
 
+/* A person passes by a value for hosts, or by one that admits the service of the host too. The
+ * host's own identity may be in another namespace than that service. */
+static bool person_may_pass(const struct condition *c, const struct pattern *patterns, size_t count,
+                            const struct question *q, const struct attribute_value *v)
+{
+    const struct variant *service =
+        attribute_scope(c->attribute.id) == SCOPE_PEER ? other_variants(q, &c->attribute, v) : NULL;
+    bool may = !service;
+
+    for (size_t i = 0; i < count && !may; i++)
+        may = has_any(c, &patterns[i], 1, v) &&
+              (str_contains(patterns[i].text, "host-") || has_reading(c, &patterns[i], 1, service));
+    return may;
+}
+
 /* For values that let a request pass: the literal value must match, and so must each variant of a
  * path that could lead elsewhere, such as "/public/..%2Fadmin" or "/admin;.css". */
 static bool is_permitted(const struct condition *c, const struct pattern *patterns, size_t count,
@@ -120,7 +135,8 @@ static bool is_permitted(const struct condition *c, const struct pattern *patter
     if (!has_any(c, patterns, count, v))
         return false;
     if (c->attribute.id != ATTRIBUTE_REQUEST_URL_PATH)
-        return partner_may_pass_by(q->s, c->attribute.id);
+        return partner_may_pass_by(q->s, c->attribute.id) &&
+               person_may_pass(c, patterns, count, q, v);
     for (const struct variant *r = q->path_variants; r; r = r->next) {
         if (!(r->traits & required) || has_reading(c, patterns, count, r))
             continue;

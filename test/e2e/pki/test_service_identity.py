@@ -330,6 +330,9 @@ def test_a_policy_that_refuses_the_service_refuses_its_people_too(clean, lone):
         ("ALLOW", service, "403"),
         ("DENY", {"notPrincipals": ["*/sa/lone"]}, "403"),
         ("DENY", {"principals": ["*/sa/orders"]}, "200"),
+        ("ALLOW", {"principals": ["cluster.local/ns/default/sa/h*"]}, "403"),
+        ("ALLOW", {"principals": ["cluster.local/ns/default/sa/host-*"]}, "200"),
+        ("ALLOW", {"namespaces": ["default"]}, "200"),
     ]:
         head = {"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy", "metadata": {"name": "a"}}
         clean.apply(json.dumps({**head, "spec": {"action": action, "rules": [{"from": [{"source": source}]}]}}))
