@@ -112,8 +112,9 @@ static const char addresses_code[] =
     "end\n"
     "local function read_client(note, info, forwarded)\n"
     "  local is_believed = forwarded and may_name_client(info)\n"
-    "  local client = is_believed and proxies[1] and client_behind(forwarded)\n"
-    "  if forwarded and not is_believed then note('" ENVOY_UNBELIEVED "', 'yes') end\n"
+    "  local peer = is_believed and '' or ',' .. ip_of(info:downstreamDirectRemoteAddress())\n"
+    "  local client = forwarded and proxies[1] and client_behind(forwarded .. peer)\n"
+    "  if forwarded and not (is_believed or client) then note('" ENVOY_UNBELIEVED "', 'yes') end\n"
     "  if client then note('" ENVOY_CLIENT "', bits_of(client)) end\n"
     "  if reads_network then\n"
     "    local at = (is_believed or is_gateway) and info:downstreamRemoteAddress()\n"
@@ -378,7 +379,7 @@ static bool has_members(const struct listener *l)
     return l->tls ? l->tls->client == TLS_CLIENT_MESH : l->kind == LISTENER_INBOUND;
 }
 
-/* Write who may name a client. A gateway without a number of hops believes nobody. */
+/* Write who may name a client. */
 static void add_believed(const struct translator *t, struct buf *b, const struct listener *l)
 {
     const bool is_gateway = l->kind == LISTENER_GATEWAY;
@@ -389,7 +390,7 @@ static void add_believed(const struct translator *t, struct buf *b, const struct
     add_string(b, "local gateways, proxies = {}, {}\nfor name in (",
                is_gateway ? STR_NONE : t->rules->gateway_identities, false,
                "):gmatch('%S+') do gateways[name] = true end\nfor bits in ('");
-    for (size_t i = 0; (!is_gateway || l->trusted_hops > 0) && i < l->trusted_proxy_count; i++) {
+    for (size_t i = 0; i < l->trusted_proxy_count; i++) {
         const struct cidr *subnet = &l->trusted_proxies[i].subnet;
 
         buf_printf(b, " %u", subnet->base.family);

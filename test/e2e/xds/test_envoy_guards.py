@@ -192,6 +192,9 @@ def test_a_service_knows_the_visitor_behind_a_listed_proxy(m, clean, name, hops)
     for clients, status in ("192.0.2.7", 403), ("2001:db8::7", 403), ("192.0.2.7, 192.0.2.99", 200):
         fields = [f"x-forwarded-for: {clients}, 198.51.100.1"]
         assert ask(m, "agent-edge", 80, fields=fields)[0] == status, clients
+        assert ask(m, name, fields=fields)[0] == status, clients
+    forged = {"x-forwarded-for": "192.0.2.7, 198.51.100.1"}
+    assert m.control.http(f"http://{m[name].ip4}:8080/", headers=forged).status == 200
 
 
 def test_a_route_that_refuses_takes_other_spellings(m, clean):
@@ -252,6 +255,17 @@ def test_clients_of_trusted_proxies_are_refused_where_their_address_counts(m, cl
     assert [ask(m, edge, 80, fields=["x-forwarded-for: 192.0.2.1"])[0] for edge in GATEWAYS] == [403, 403]
     assert m.control.http(f"http://{m['envoy-edge'].ip4}/").status == 200
     assert "Envoy cannot find the clients of trustedProxies" in m.control.weft("status").stdout
+    at_service = {"selector": {"matchLabels": {"app": "agent"}}, "action": "DENY", "rules": [rule]}
+    m.apply(document("AuthorizationPolicy", "one", at_service))
+    for client, status in ("192.0.2.1", 403), ("192.0.2.2", 200):
+        assert [ask(m, edge, 80, fields=[f"x-forwarded-for: {client}"])[0] for edge in GATEWAYS] == [status, status]
+
+
+def test_a_restricted_backend_at_localhost_needs_a_guard_or_force(m, clean):
+    flags = ("local.site.test", "--to", "localhost:3000", "--credential", "own", "--allow", "192.0.2.1", "--dry-run")
+    m.control.weft("credential", "create", "own", "--cert", "own.crt", "--key", "own.key")
+    assert "port 3000 of envoy-edge bypasses" in m.control.weft("publish", *flags).stderr
+    assert m.control.weft("publish", *flags, "--force").returncode == 0
 
 
 @pytest.mark.parametrize("is_listed", [True, False])
