@@ -565,7 +565,7 @@ def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
 
     admin.show("#/hosts/reviews2")
     admin.press_button("Drain")
-    admin.sees("No other host serves default/reviews in version v2", "dialog")
+    admin.sees("No other instance serves the subset v2 of default/reviews", "dialog")
     admin.press_button("Cancel", "dialog")
 
     spare = shop.host("spare").service("extra", 9080).app("extra", 9080, APP)
