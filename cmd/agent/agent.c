@@ -646,7 +646,7 @@ static int open_member(struct agent *a, struct err *err)
     a->parts.jwts = jwts_new(&a->state);
     if (open_link(a, err))
         return -1;
-    consul_start(a->parts.consul, health_tools(a->parts.health), a->containers);
+    consul_start(a->parts.consul, health_tools(a->parts.health), a->containers, drains_audit(a->parts.drains));
     a->parts.workload_api = workload_api_new(&a->state, a->parts.certs, a->parts.jwts);
     a->parts.xds = xds_new(&a->state, a->parts.certs, err);
     return a->parts.xds ? 0 : -1;

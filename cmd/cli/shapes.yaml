@@ -96,7 +96,7 @@ CallSummary:
   # edges
   caller? foreign? address? endpoint? route? outcome? cause?: string
   port? status? grpcStatus? open?: integer
-  tcp? limit? current?: boolean
+  tcp? limit? current? byAddress? isPlain? scrape?: boolean
   age? span?: integer. In seconds.
   ageMs? lengthMs? lastAgeMs? waitedMs?: integer
   gapFromMs? gapToMs?: integer. The ages between which calls are missing.

@@ -128,9 +128,13 @@ struct str service_name_identity(struct call *c, struct str identity, struct str
         for (size_t i = strlen("host-"); i < account.n; i++)
             id[i - strlen("host-")] = (char)toupper((unsigned char)account.p[i]);
         if (call_send(c, "GET", arena_printf(&c->arena, "/v1/hosts/%s", id), "application/json",
-                      NULL, STR_NONE, &ignored) == 0 &&
-            c->status == 200)
+                      NULL, STR_NONE, &ignored))
+            c->status = 0;
+        if (c->status == 200)
             return arena_printf(&c->arena, "host:%.*s", STR_ARG(node_text(c->root, "name")));
+        if (c->status == 404)
+            return arena_printf(&c->arena, "%.*s/%.*s" SERVICE_HOST_GONE, STR_ARG(ns),
+                                STR_ARG(account));
     }
     return arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(ns), STR_ARG(account));
 }

@@ -6,6 +6,8 @@
 
 #include "cmd/cli/call.h"
 
+#define SERVICE_HOST_GONE " (a host that is gone)" /* ends the name of such an identity */
+
 /* `name` is NAME, NAMESPACE/NAME, NAME.NAMESPACE or a full host name; --namespace gives the
  * default. Returns -1, with *out NULL if there is no such service, or an exit code after printing
  * an error. */

@@ -1,6 +1,6 @@
 /* Side effects of changing the documents of which a mesh has only one: settings that are lost with
  * the stored document, and policies that come to mean other callers. If a policy would admit more
- * by that, the change is refused. */
+ * by that, the change is refused. So is one that leaves a Service's annotation without effect. */
 #include "mesh/analysis/parts.h"
 
 #include "mesh/catalog/selectors.h"
@@ -8,6 +8,7 @@
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/trust_domains.h"
+#include "mesh/schema/by_address.h"
 
 /* ---- lost settings ---- */
 
@@ -272,8 +273,36 @@ static void compare_policies(struct world *w, const struct object *stored, struc
         compare_policy(w, x, policies.items[i], f);
 }
 
+/* ---- calls by address ---- */
+
+/* Without enableAutoMtls, agents do not capture calls to the addresses of instances. */
+static void check_routed_services(struct world *w, struct findings *f)
+{
+    const struct object *config =
+        world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
+    const struct mesh_config *m = config ? config->spec : NULL;
+    const struct multimap_list services = world_of_kind(w, KIND_SERVICE);
+
+    for (size_t i = 0; m && !m->auto_mtls && i < services.count; i++) {
+        const struct object *o = services.items[i];
+        const struct check c = {&o->meta, f};
+
+        if (!str_eq(labels_get(&o->meta.annotations, STR(BY_ADDRESS_ANNOTATION)),
+                    STR(BY_ADDRESS_ROUTED)))
+            continue;
+        if (!world_is_bystander(w, &c))
+            FAIL(&c, NULL, FIND_VALUE,
+                 BY_ADDRESS_ANNOTATION ": " BY_ADDRESS_ROUTED
+                                       " needs enableAutoMtls, which the MeshConfig turns off");
+        else if (world_touched(w, KIND_MESH_CONFIG, config->meta.ns, config->meta.name))
+            world_fail_in_use(w, &c, config,
+                              STR(", whose " BY_ADDRESS_ANNOTATION " needs enableAutoMtls"));
+    }
+}
+
 void mesh_settings_check_change(struct world *w, struct findings *f)
 {
+    check_routed_services(w, f);
     for (size_t i = 0; i < w->touched->count; i++) {
         const struct object *o = w->touched->items[i], *stored = w->replaced[i];
         const enum kind_id kind = o->meta.kind->id;

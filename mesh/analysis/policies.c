@@ -64,7 +64,10 @@ static void check_account_of(struct world *w, const struct check *c, const struc
                     "the host with the account %.*s is not in the mesh, so no caller matches",
                     STR_ARG(q.account))
                 ->hint =
-                STR("a host that joins anew gets another account; weft get hosts has the IDs");
+                arena_printf(c->f->arena,
+                             "remove it, as with weft allow %.*s/%.*s SERVICE --remove; a host "
+                             "that joins anew gets another account",
+                             STR_ARG(q.ns), STR_ARG(q.account));
     } else if (!workloads_first(w, q) && !world_find(w, KIND_SERVICE_ACCOUNT, q.ns, q.account))
         WARN_AS(c, FIND_UNKNOWN_CALLER, at,
                 "no workload has the account %.*s/%.*s, so no caller matches", STR_ARG(q.ns),

@@ -272,7 +272,8 @@ static bool follows_split(const struct check *c, const struct destination *d,
     return false;
 }
 
-/* A request is routed once, so the destination's own rules do not apply at a gateway. */
+/* A request is routed once, so the destination's own rules do not apply at a gateway. A change
+ * is told of that if it has either document. */
 static void check_bypass(struct world *w, const struct check *c, const struct destination *d,
                          struct str fqdn)
 {
@@ -281,7 +282,7 @@ static void check_bypass(struct world *w, const struct check *c, const struct de
 
     while (o && (world_is_same(c, o) || !sends_to_subset(w, o, fqdn)))
         o = pop_last(&list);
-    if (o && !follows_split(c, d, o))
+    if (o && !follows_split(c, d, o) && (!w->wants_breaks_only || o->node))
         WARN_AS(c, FIND_SUBSETS_BYPASSED, d->node,
                 "requests from the gateway go to all workloads of %.*s: the subsets that %.*s "
                 "chooses do not apply to them",
@@ -310,6 +311,8 @@ void routes_check_destination(struct world *w, const struct check *c,
     struct known_service s;
     struct str fqdn;
 
+    if (w->wants_breaks_only && d->subset.n == 0 && !virtual_service_is_for_mesh(vs))
+        check_bypass(w, c, d, world_fqdn(w, d->host, c->m->ns));
     if (w->wants_breaks_only && d->subset.n == 0 && w->lost_hosts.count == 0)
         return;
     fqdn = world_fqdn(w, d->host, c->m->ns);
@@ -332,7 +335,7 @@ void routes_check_destination(struct world *w, const struct check *c,
         WARN_AS(c, FIND_EMPTY_SUBSET, check_member(d->node, "subset"),
                 "no workload of %.*s is in the subset \"%.*s\", so requests for it are refused",
                 STR_ARG(fqdn), STR_ARG(d->subset));
-    if (d->subset.n == 0 && !virtual_service_is_for_mesh(vs))
+    if (!w->wants_breaks_only && d->subset.n == 0 && !virtual_service_is_for_mesh(vs))
         check_bypass(w, c, d, fqdn);
 }
 

@@ -711,8 +711,12 @@ void catalog_build(const struct catalog_input *in, struct catalog *c)
     map_done(&b.registered_ports);
     catalog_index(c);
     for (size_t i = 0; i < c->service_count; i++) {
-        role_holder_choose(c->services[i]);
-        routed_find_addresses(c->services[i], a);
+        struct service *s = c->services[i];
+        const struct object *o = s->routes_by_address ? catalog_object(c, KIND_SERVICE, s->ns, s->name) : NULL;
+
+        role_holder_choose(s);
+        if (o)
+            routed_find_addresses(s, o->spec, a);
     }
     c->gateway_identities = gateway_identities_list(in, GATEWAY_OF_MESH, a);
     c->namespace_gateways = gateway_identities_list(in, GATEWAY_OF_NAMESPACE, a);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "mesh/base/bounded.h"
+#include "mesh/kinds/service.h"
 #include "mesh/schema/role.h"
 
 /* Return the port of the service that leads to the workload's registered one, or 0. */
@@ -13,6 +14,18 @@ static uint16_t find_port(const struct service *s, const struct workload *w)
             return s->ports[i].number;
     }
     return 0;
+}
+
+static bool is_listed(const struct service *s, const struct service_document *d,
+                      const struct workload *w)
+{
+    bool is = d->ports_count == 0;
+
+    for (size_t i = 0; i < w->port_count && i < s->port_count; i++) {
+        for (size_t k = 0; w->ports[i].target_port == w->registered_port && k < d->ports_count; k++)
+            is |= d->ports[k].port == s->ports[i].number && !w->ports[i].is_anothers;
+    }
+    return is;
 }
 
 /* A name for replicas must not take the calls of an instance that has become the primary. */
@@ -29,7 +42,7 @@ static int compare_addresses(const void *x, const void *y)
     return order ? order : str_cmp(a->network, b->network);
 }
 
-void routed_find_addresses(struct service *s, struct arena *a)
+void routed_find_addresses(struct service *s, const struct service_document *d, struct arena *a)
 {
     size_t room = 1;
 
@@ -40,7 +53,8 @@ void routed_find_addresses(struct service *s, struct arena *a)
     s->routed = ARENA_ARRAY(a, room, struct routed_address);
     for (size_t i = 0; i < s->workload_count; i++) {
         const struct workload *w = s->workloads[i];
-        const uint16_t port = w->host_id.n && !may_have_other_role(w) ? find_port(s, w) : 0;
+        const uint16_t port =
+            w->host_id.n && !may_have_other_role(w) && is_listed(s, d, w) ? find_port(s, w) : 0;
 
         for (size_t k = 0; port && k <= w->other_address_count; k++)
             NEXT_SLOT(s->routed, s->routed_count, room) = (struct routed_address){

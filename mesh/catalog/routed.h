@@ -11,5 +11,8 @@
 
 #include "mesh/schema/model.h"
 
-/* Fill `s->routed`, once the service has its workloads. */
-void routed_find_addresses(struct service *s, struct arena *a);
+struct service_document;
+
+/* Fill `s->routed`, once the service has its workloads. If its document lists ports, the instances
+ * at other ports, such as those for administration, are left out. */
+void routed_find_addresses(struct service *s, const struct service_document *d, struct arena *a);

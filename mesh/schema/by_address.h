@@ -10,6 +10,7 @@
 #define BY_ADDRESS_ANNOTATION "weft/calls-by-address"
 #define BY_ADDRESS_ROUTED     "routed"
 #define BY_ADDRESS_DIRECT     "direct"
+#define BY_ADDRESS_RELEASE    "0.9.0" /* the first whose agents route them */
 /* The callers that still reach the instance that they dial, separated by commas. Each is the name
  * of a host or a service, or NAME.NAMESPACE. */
 #define MONITORS_ANNOTATION "weft/monitors"

@@ -95,16 +95,32 @@ static enum outcome check_tokens(const struct filter_chain *c, struct subject *s
     return OUTCOME_NONE;
 }
 
+struct trial {
+    struct worker *worker;
+    const struct stream_info *info;
+};
+
+static void note_trial(void *arg, const struct policy_set *set, const struct authorization_rule *r)
+{
+    const struct trial *t = arg;
+
+    (void)r; /* only the caller is listed */
+    policy_counts_add_open(&t->worker->proxy->policies, set, t->info,
+                           loop_wall_ms(t->worker->loop));
+}
+
 static void check_policies(struct filter_chain *c, const struct listener *l)
 {
     struct authentication result = {0};
     enum outcome why = OUTCOME_NONE;
     struct subject s = {0};
+    struct trial trial = {c->worker, &s.info};
 
     subject_init(&s, c, l, authorized_head(c));
     if (s.info.stream)
         why = check_tokens(c, &s, &result);
-    if (why == OUTCOME_NONE && !authorize(l->policies, l->policy_count, &s.info, NULL, NULL))
+    if (why == OUTCOME_NONE &&
+        !authorize(l->policies, l->policy_count, &s.info, note_trial, &trial))
         why = OUTCOME_ACCESS_DENIED;
     if (why != OUTCOME_NONE)
         revoke_chain(c, why, s.info.policy);
@@ -241,8 +257,14 @@ void recheck_begin(struct filter_chain *c, const struct listener *l)
     if (c->recheck && c->recheck->deadline.at_ms)
         deadline_ms = c->recheck->deadline.at_ms;
     recheck_cancel(c);
-    if (!l || l == c->info->listener || l->policy_count + l->token_count + l->authorizer_count == 0)
+    if (!l || l->policy_count + l->token_count + l->authorizer_count == 0)
         return;
+    if (l == c->info->listener) {
+        /* The trial of another service may have emptied the list of callers. */
+        if (!c->head && c->worker->snap->root->trials)
+            check_policies(c, l);
+        return;
+    }
     if (is_unreadable(c, l))
         revoke_chain(c, OUTCOME_ACCESS_DENIED, STR("rbac_access_denied_matched_policy[none]"));
     else

@@ -1,5 +1,6 @@
 #include "proxy/telemetry/attributes.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "mesh/base/bounded.h"
@@ -859,9 +860,19 @@ GETTER(attempt_count)
 {
     return number(s->tries);
 }
+/* One cluster has the calls to the addresses of all members, so the service is appended. */
 GETTER(cluster)
 {
-    return s->cluster ? text(s->cluster->name) : absent;
+    struct str fqdn = s->endpoint ? s->endpoint->service : STR_NONE, ns;
+    int n;
+
+    if (!s->cluster)
+        return absent;
+    if (s->cluster->balance != BALANCE_DIALLED || !str_cut(&fqdn, '/', &ns))
+        return text(s->cluster->name);
+    n = snprintf(scratch, ATTRIBUTE_TEXT_MAX, "%.*s|%.*s", STR_ARG(s->cluster->name),
+                 STR_ARG(fqdn));
+    return text((struct str){scratch, MIN((size_t)MAX(n, 0), ATTRIBUTE_TEXT_MAX - 1u)});
 }
 GETTER(route)
 {

@@ -54,8 +54,14 @@ static void put_caller(const struct stream_info *s, struct str caller, struct bu
                STR_ARG(s->listener->workload), STR_ARG(caller));
 }
 
+static bool is_on_trial(const struct policy_set *set)
+{
+    return set->is_dry_run && (set->action == POLICY_ALLOW || set->action == POLICY_DENY);
+}
+
 /* `t` is locked. */
-static void add_caller(struct policy_counts *t, const struct stream_info *s, struct buf *key)
+static struct trial_caller *caller_for(struct policy_counts *t, const struct stream_info *s,
+                                       struct buf *key)
 {
     char ip[ADDR_TEXT_MAX];
     struct trial_caller *c;
@@ -71,8 +77,7 @@ static void add_caller(struct policy_counts *t, const struct stream_info *s, str
         c = MEM_NEW(struct trial_caller);
         map_put(&t->callers, buf_str(key), c);
     }
-    c->calls++;
-    c->last_ms = s->started_wall_ms;
+    return c;
 }
 
 void policy_counts_add(struct policy_counts *t, const struct policy_set *set,
@@ -94,17 +99,42 @@ void policy_counts_add(struct policy_counts *t, const struct policy_set *set,
         map_put(&t->by_labels, buf_str(&labels), count);
     }
     ++*count;
-    if (set->is_dry_run && (set->action == POLICY_ALLOW || set->action == POLICY_DENY))
-        add_caller(t, s, &labels);
+    if (is_on_trial(set)) {
+        struct trial_caller *c = caller_for(t, s, &labels);
+
+        c->calls++;
+        c->last_ms = s->started_wall_ms;
+    }
     pthread_mutex_unlock(&t->lock);
     buf_done(&labels);
 }
 
-void policy_counts_forget_callers(struct policy_counts *t, int64_t wall_ms)
+/* Each change of the rules evaluates the connection again, so it counts only as a first call. */
+void policy_counts_add_open(struct policy_counts *t, const struct policy_set *set,
+                            const struct stream_info *s, int64_t wall_ms)
+{
+    struct trial_caller *c;
+    struct buf key;
+
+    if (!is_on_trial(set))
+        return;
+    buf_init(&key, SIZE_MAX / 2);
+    pthread_mutex_lock(&t->lock);
+    c = caller_for(t, s, &key);
+    c->calls = MAX(c->calls, (uint64_t)1);
+    c->last_ms = wall_ms;
+    pthread_mutex_unlock(&t->lock);
+    buf_done(&key);
+}
+
+void policy_counts_set_trials(struct policy_counts *t, uint64_t trials, int64_t wall_ms)
 {
     pthread_mutex_lock(&t->lock);
-    empty(&t->callers);
-    t->since_ms = wall_ms;
+    if (t->since_ms == 0 || t->trials != trials) {
+        empty(&t->callers);
+        t->since_ms = wall_ms;
+        t->trials = trials;
+    }
     pthread_mutex_unlock(&t->lock);
 }
 

@@ -25,6 +25,7 @@ struct policy_counts {
     struct map by_labels; /* -> uint64_t * */
     struct map callers;   /* "NAMESPACE/SERVICE CALLER" -> struct trial_caller * */
     int64_t since_ms;     /* of `callers`, on the wall clock */
+    uint64_t trials;      /* the digest of the policies that they are of */
 };
 
 void policy_counts_init(struct policy_counts *t);
@@ -32,7 +33,11 @@ void policy_counts_done(struct policy_counts *t);
 /* The rule is NULL if no ALLOW rule matched. */
 void policy_counts_add(struct policy_counts *t, const struct policy_set *set,
                        const struct authorization_rule *r, const struct stream_info *s);
-void policy_counts_forget_callers(struct policy_counts *t, int64_t wall_ms);
+/* List the caller of a connection that is open already, if the set is on trial. */
+void policy_counts_add_open(struct policy_counts *t, const struct policy_set *set,
+                            const struct stream_info *s, int64_t wall_ms);
+/* Forget the callers if the policies on trial are others. Each worker calls it. */
+void policy_counts_set_trials(struct policy_counts *t, uint64_t trials, int64_t wall_ms);
 /* Write the members "time" and "callers". */
 void policy_counts_write_callers(struct policy_counts *t, struct json_writer *w);
 void policy_counts_print(struct policy_counts *t, struct buf *out);

@@ -10,6 +10,7 @@
 
 #include "cmd/agent/consul/consul.h"
 #include "cmd/agent/disk/state_file.h"
+#include "cmd/agent/health/audit_queue.h"
 #include "cmd/agent/health/readiness.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
@@ -39,6 +40,7 @@ static struct host {
     struct uplink uplink;
     struct probe_tools tools;
     struct consul *consul;
+    struct audit_queue *audit;
     struct serve *mock;
     struct str mock_answer;
     uint32_t client_uid;
@@ -99,7 +101,7 @@ static void start_api(void)
     inherit_add(&a->inherited, dup(api_socket));
     host.consul = consul_new(a);
     consul_add_services(host.consul, &no_containers);
-    consul_start(host.consul, &host.tools, NULL);
+    consul_start(host.consul, &host.tools, NULL, host.audit);
 }
 
 static void host_open(bool has_previous)
@@ -124,6 +126,7 @@ static void host_open(bool has_previous)
     map_init(&a->refused);
     a->readiness = readiness_new(a, NULL);
     CHECK_INT(agent_settings_read(host.dir, host.dir, "s", NULL, &a->settings, &err), 0);
+    host.audit = audit_queue_new(a);
     a->settings.marks.own = 0; /* a mark needs a capability */
     a->settings.consul_api = api_address;
     a->settings.consul_merge = has_previous;
@@ -140,6 +143,7 @@ static void host_close(void)
     struct err err;
 
     consul_free(host.consul);
+    audit_queue_free(host.audit);
     readiness_free(a->readiness);
     serve_free(host.mock);
     resolver_free(host.tools.resolver);

@@ -5,6 +5,7 @@
 #include "cmd/agent/consul/answers.h"
 #include "cmd/agent/consul/previous.h"
 #include "cmd/agent/consul/reader.h"
+#include "cmd/agent/health/audit_queue.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -20,8 +21,8 @@
 struct call {
     const struct consul_agent_api *api;
     struct serve_request *request;
-    struct str id; /* what follows the route in the path */
-    bool may_write;
+    struct str id;  /* what follows the route in the path */
+    int64_t writer; /* the client's user if it may write, or else -1 */
     struct arena arena;
     struct json_writer w;
     struct err err;
@@ -175,7 +176,7 @@ static void write_checks(struct call *c, struct str node, const struct consul_in
         one.tags[one.tag_count++] = n->text;
     one.check_count = consul_list_checks(x, &c->arena, &one.checks);
     for (size_t i = 0; i < one.check_count; i++) {
-        if (!c->may_write)
+        if (c->writer < 0)
             one.checks[i].output = STR_NONE;
         json_key(&c->w, one.checks[i].id);
         answers_write_check(&c->w, node, &one, &one.checks[i]);
@@ -231,12 +232,26 @@ static int delete_service(struct call *c)
     return 0;
 }
 
+/* A maintenance is a drain. `x` is NULL for that of the node. */
+static void audit_maintenance(struct call *c, const struct consul_instance *x, bool is_on,
+                              struct str reason)
+{
+    const struct str service =
+        x ? arena_printf(&c->arena, "%.*s@%s", STR_ARG(x->service.mesh_name), x->name) : STR_NONE;
+
+    reason = arena_printf(&c->arena, "by Consul's API%s%.*s", reason.n ? ": " : "",
+                          STR_ARG(str_sub(reason, 0, CONSUL_REASON_BYTES)));
+    audit_queue_add_drain(c->api->audit, is_on ? "drain" : "undrain", service, reason,
+                          &(struct audit_user){.uid = c->writer});
+}
+
 /* Of a service, or of the node if the route has no ID. */
 static int put_maintenance(struct call *c)
 {
     const bool is_node = str_eq(c->request->path, STR(PREFIX "maintenance"));
     struct consul_instance *x = is_node ? NULL : find_instance(c, c->id);
     struct str value, reason = STR_NONE;
+    bool is_on;
 
     if (!x && !is_node)
         return -1;
@@ -244,10 +259,13 @@ static int put_maintenance(struct call *c)
         !(str_eq_nocase(value, STR("true")) || str_eq_nocase(value, STR("false"))))
         return err_set(&c->err, ERR_INVALID, "the parameter enable must be true or false");
     (void)find_parameter(c, "reason", &reason); /* it is optional */
-    if (is_node)
-        consul_set_node_maintenance(c->api->registry, str_eq_nocase(value, STR("true")), reason);
+    is_on = str_eq_nocase(value, STR("true"));
+    if (is_on != (x ? x->is_in_maintenance : c->api->registry->is_in_maintenance))
+        audit_maintenance(c, x, is_on, reason);
+    if (x)
+        consul_set_maintenance(x, is_on, reason);
     else
-        consul_set_maintenance(x, str_eq_nocase(value, STR("true")), reason);
+        consul_set_node_maintenance(c->api->registry, is_on, reason);
     return 0;
 }
 
@@ -392,12 +410,12 @@ static void refuse(struct call *c, const struct agent_route *route)
 }
 
 void consul_agent_api_handle(const struct consul_agent_api *api, struct serve_request *r,
-                             bool may_write)
+                             int64_t writer)
 {
     const struct agent_route *route = find_route(r->path);
     struct str value;
     struct buf answer;
-    struct call c = {.api = api, .request = r, .may_write = may_write, .w = json_writer(&answer)};
+    struct call c = {.api = api, .request = r, .writer = writer, .w = json_writer(&answer)};
 
     assert(route);
     if (!str_eq(r->method, str_from(route->method))) {

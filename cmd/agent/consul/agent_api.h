@@ -10,6 +10,7 @@
 #include "cmd/agent/consul/offer.h"
 #include "proxy/rpc/serve.h"
 
+struct audit_queue;
 struct consul_reader;
 
 struct consul_agent_api {
@@ -17,13 +18,15 @@ struct consul_agent_api {
     struct consul_registry *registry;
     struct consul_offer *offer;
     struct consul_reader *reader; /* repeats changes at the previous Consul */
+    struct audit_queue *audit;
 };
 
 bool consul_agent_api_has(const struct serve_request *r); /* its route */
 /* Answer a request for one of these routes. Only a client that may write gets the output of
- * checks, because that of a TTL check may contain a password. */
+ * checks, because that of a TTL check may contain a password. `writer` is the user of such a
+ * client, or else -1. */
 void consul_agent_api_handle(const struct consul_agent_api *api, struct serve_request *r,
-                             bool may_write);
+                             int64_t writer);
 /* Answer with a sentence. */
 void consul_answer_text(struct serve_request *r, unsigned status, const char *fmt, ...)
     PRINTF_LIKE(3, 4);

@@ -60,7 +60,8 @@ static bool may_write(const struct agent_settings *s, uint32_t user)
     return user == 0;
 }
 
-static int check_writer(struct consul *c, const struct serve_request *r, struct err *err)
+/* Return the client's user if it may write, or else -1. */
+static int64_t find_writer(struct consul *c, const struct serve_request *r, struct err *err)
 {
     const struct agent_settings *s = &c->api.agent->settings;
     struct sockdiag_socket client;
@@ -77,14 +78,7 @@ static int check_writer(struct consul *c, const struct serve_request *r, struct 
                        "user %u may not write: add it to consul_users in agent.ini, and restart "
                        "the agent",
                        client.uid);
-    return 0;
-}
-
-static bool is_writer(struct consul *c, const struct serve_request *r)
-{
-    struct err ignored; /* the client may still read */
-
-    return check_writer(c, r, &ignored) == 0;
+    return client.uid;
 }
 
 static int check_access(struct consul *c, const struct serve_request *r, struct err *err)
@@ -217,6 +211,17 @@ static void refuse_stranger(struct consul *c, struct serve_request *r, const str
     consul_answer_text(r, 403, "%s", err->text);
 }
 
+static void handle_agent_api(struct consul *c, struct serve_request *r)
+{
+    struct err err;
+    const int64_t writer = find_writer(c, r, &err);
+
+    if (writer < 0 && !consul_client_reads(r))
+        refuse_writer(c, r, &err);
+    else
+        consul_agent_api_handle(&c->api, r, writer);
+}
+
 static void handle(struct serve_request *r)
 {
     struct consul *c = r->owner;
@@ -226,10 +231,8 @@ static void handle(struct serve_request *r)
         handle_retired(c, r);
     else if (check_access(c, r, &err))
         refuse_stranger(c, r, &err);
-    else if (!consul_client_reads(r) && consul_agent_api_has(r) && check_writer(c, r, &err))
-        refuse_writer(c, r, &err);
     else if (consul_agent_api_has(r))
-        consul_agent_api_handle(&c->api, r, !consul_client_reads(r) || is_writer(c, r));
+        handle_agent_api(c, r);
     else if (!consul_reader_handle(c->api.reader, r) && !handle_status(c, r))
         answer_unsupported(c, r);
 }
@@ -323,7 +326,7 @@ struct consul *consul_new(struct agent_state *a)
 }
 
 void consul_start(struct consul *c, const struct probe_tools *tools,
-                  const struct containers *networks)
+                  const struct containers *networks, struct audit_queue *audit)
 {
     const struct serve_options o = {.handle = handle,
                                     .owner = c,
@@ -335,6 +338,7 @@ void consul_start(struct consul *c, const struct probe_tools *tools,
     if (!c)
         return;
     c->networks = networks;
+    c->api.audit = audit;
     c->api.reader = consul_reader_new(c->api.agent);
     c->survey = consul_survey_new(c->api.agent);
     c->serve = serve_new(c->api.agent->loop, -1, &o, &ignored);

@@ -13,6 +13,7 @@
 
 #include "cmd/agent/consul/offer.h"
 
+struct audit_queue;
 struct consul;
 struct consul_reader;
 struct drains;
@@ -21,7 +22,7 @@ struct drains;
 struct consul *consul_new(struct agent_state *a);
 /* Begin to check and to listen. `tools` must last until consul_retire() or consul_free(). */
 void consul_start(struct consul *c, const struct probe_tools *tools,
-                  const struct containers *networks);
+                  const struct containers *networks, struct audit_queue *audit);
 /* Take the saved registrations again, after a predecessor may have changed them. */
 void consul_reload(struct consul *c);
 /* A successor serves: answer the requests that wait, and close the connections. */

@@ -790,7 +790,7 @@ void consul_offer_problems(const struct consul_offer *o, const struct consul_reg
             !(row && row->service && drains_has(drains, row->service)) &&
             (c->has_passed || now_ms - c->since_ms >= STARTING_MS))
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
-                         "service %.*s@%s is unhealthy, and callers do not use it: its check %.*s "
+                         "service %.*s@%s is unhealthy, and gets no calls by name: its check %.*s "
                          "is critical; GET /v1/agent/checks at consul_api has its output",
                          STR_ARG(x->service.mesh_name), x->name, STR_ARG(c->definition.name));
     }

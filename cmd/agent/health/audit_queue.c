@@ -192,6 +192,8 @@ static struct record *open_record(struct audit_queue *q, struct str id, struct s
 {
     const struct str sudo = user->uid == 0 ? str_sub(user->sudo, 0, SUDO_BYTES) : STR_NONE;
     struct record *r = append(q, NULL);
+    const struct str pid =
+        user->pid ? arena_printf(&r->arena, " pid %lld", (long long)user->pid) : STR("");
     struct account account;
     struct err unknown;
 
@@ -201,9 +203,8 @@ static struct record *open_record(struct audit_queue *q, struct str id, struct s
     if (service.n > 0)
         set_text(r, "service", service);
     set_text(r, "user",
-             arena_printf(&r->arena, "uid %lld (%s) pid %lld%s%.*s", (long long)user->uid,
-                          account.name, (long long)user->pid, sudo.n ? ", sudo by " : "",
-                          STR_ARG(sudo)));
+             arena_printf(&r->arena, "uid %lld (%s)%.*s%s%.*s", (long long)user->uid, account.name,
+                          STR_ARG(pid), sudo.n ? ", sudo by " : "", STR_ARG(sudo)));
     return r;
 }
 

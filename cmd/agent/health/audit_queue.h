@@ -16,8 +16,8 @@ struct audit_queue;
 
 /* The process at the agent's socket. */
 struct audit_user {
-    int64_t uid, pid;
-    struct str sudo; /* who ran sudo, as the process reports it; trusted only from root */
+    int64_t uid, pid; /* pid 0: not known */
+    struct str sudo;  /* who ran sudo, as the process reports it; trusted only from root */
 };
 
 struct audit_queue *audit_queue_new(struct agent_state *a);

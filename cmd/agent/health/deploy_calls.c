@@ -2,6 +2,7 @@
 #include "cmd/agent/state/coverage.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/format/protobuf.h"
+#include "mesh/schema/health_check.h"
 #include "proxy/proxy.h"
 #include "proxy/telemetry/calls/call_journal.h"
 
@@ -133,6 +134,16 @@ static void note_page(void *arg, const struct record *r)
         (void)map_put(&d->pages, (struct str){(const char *)&hash, sizeof(hash)}, d);
 }
 
+static bool is_check(const struct deploy *d, const struct record *r)
+{
+    const struct local_service *s;
+    bool is = false;
+
+    for (size_t i = 0; (s = deploy_each_service(d, &i));)
+        is |= s->check && str_eq(s->check->target, record_text(r, RECORD_PATH));
+    return is;
+}
+
 static void count_page(void *arg, const struct record *r)
 {
     struct deploy *d = arg;
@@ -144,9 +155,11 @@ static void count_page(void *arg, const struct record *r)
         return;
     deploy_tally_add(is_watched ? &d->watch.known : &d->watch.before.known,
                      (struct deploy_tally){1, {0, record_result(r) == CALL_CLIENT_ERROR}, 0});
-    if (record_result(r) == CALL_SERVED)
-        call_table_count(is_watched ? d->pending.durations.known.n : d->watch.before.durations.n,
-                         r);
+    if (record_result(r) != CALL_SERVED)
+        return;
+    call_table_count(is_watched ? d->pending.durations.known.n : d->watch.before.durations.n, r);
+    if (!is_check(d, r))
+        call_table_count(is_watched ? d->pending.unchecked.n : d->watch.before.unchecked.n, r);
 }
 
 void deploy_calls_read_pages(struct deploy *d)

@@ -31,6 +31,7 @@ struct deploy_calls {
     struct deploy_tally baseline, addressed; /* parts of `own` */
     uint64_t waiting, stuck;                 /* of its own, at the end */
     struct deploy_durations durations;
+    struct call_counts unchecked; /* as in struct deploy_watch */
 };
 
 struct deploy {

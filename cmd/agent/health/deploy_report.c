@@ -44,6 +44,10 @@ static void finish(struct deploy *d, uint64_t ahead)
         deploy_watch_add(&d->watch, d->pending.own, d->pending.others,
                          d->watch.watched_ms + seen_ms(d));
         deploy_latency_add(&d->watch.latency, &d->pending.durations, d->watch.watched_ms);
+        deploy_latency_add(
+            &d->watch.unchecked,
+            &(struct deploy_durations){.own = d->pending.unchecked, .known = d->pending.unchecked},
+            d->watch.watched_ms);
         deploy_tally_add(&d->watch.addressed, d->pending.addressed);
         d->counted_ms = d->report.sent_ms;
         d->watch.waiting = d->pending.waiting;

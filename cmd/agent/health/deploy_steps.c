@@ -206,9 +206,7 @@ static void describe_wait(struct deploy *d, struct str lack)
 
 static void describe_slowness(struct deploy *d)
 {
-    const struct deploy_watch *w = &d->watch;
-    const struct deploy_slowness s =
-        deploy_latency_judge(&w->latency, &w->before.durations, w->watched_ms, d->watch_ms);
+    const struct deploy_slowness s = deploy_watch_slowness(&d->watch, d->watch_ms);
 
     DETAIL(d, "its calls take %u ms, against %u ms %s; if it is still warming up, raise --watch",
            s.median_ms, s.usual_ms, s.is_by_peers ? "at the other instances" : "before the deploy");

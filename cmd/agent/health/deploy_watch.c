@@ -199,6 +199,19 @@ static struct deploy_watch without_monitors(const struct deploy_watch *all)
     return w;
 }
 
+/* The counts of other instances have no pages, so only its own past is without the checks. */
+struct deploy_slowness deploy_watch_slowness(const struct deploy_watch *w, int64_t watch_ms)
+{
+    const struct deploy_slowness all = deploy_latency_judge(&w->latency, &w->before.durations,
+                                                            w->watched_ms, watch_ms),
+                                 rest = deploy_latency_judge(&w->unchecked, &w->before.unchecked,
+                                                             w->watched_ms, watch_ms);
+    const uint64_t known = call_counts_timed(&w->before.durations);
+
+    return rest.kind > all.kind && 4 * call_counts_timed(&w->before.unchecked) < 3 * known ? rest
+                                                                                           : all;
+}
+
 enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t watch_ms)
 {
     const struct deploy_watch judged = without_monitors(w);
@@ -207,7 +220,7 @@ enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t wat
 
     if (verdict != DEPLOY_GOOD || watch_ms == 0)
         return verdict;
-    s = deploy_latency_judge(&w->latency, &w->before.durations, w->watched_ms, watch_ms);
+    s = deploy_watch_slowness(w, watch_ms);
     if (s.kind == SLOWNESS_NONE)
         return DEPLOY_GOOD;
     return s.kind == SLOWNESS_LASTING ? DEPLOY_SLOW : DEPLOY_UNDECIDED;

@@ -32,6 +32,7 @@ struct deploy_watch {
         struct deploy_tally own, known;
         bool had_stuck, had_failures; /* the second: callers may still avoid it */
         struct call_counts durations; /* of `known` */
+        struct call_counts unchecked; /* the same without requests for the page of its check */
     } before;
     struct deploy_errors {
         /* the errors expected among its calls, at the other instances' error rate in each period */
@@ -40,6 +41,9 @@ struct deploy_watch {
         uint64_t answered, calls_at_last;
     } errors[DEPLOY_ERRORS];
     struct deploy_latency latency;
+    /* Balancers and monitors may request the page of its check more often than callers do all
+     * others. This has the rest of `known`. */
+    struct deploy_latency unchecked;
     int64_t watched_ms;      /* without the time in which callers may not have used it */
     uint64_t waiting, stuck; /* its requests without a response, as in call_counts.h */
     bool have_others_stuck;
@@ -64,3 +68,4 @@ struct deploy_tally deploy_baseline(const struct deploy_tally *all, size_t count
 void deploy_watch_add(struct deploy_watch *w, struct deploy_tally own, struct deploy_tally others,
                       int64_t watched_ms);
 enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t watch_ms);
+struct deploy_slowness deploy_watch_slowness(const struct deploy_watch *w, int64_t watch_ms);

@@ -990,16 +990,16 @@ void health_problems(const struct health *h, struct problems *p)
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
         else if (v.state == HEALTH_BAD && has_role(w))
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
-                         "service %.*s is unhealthy since %.*s, and callers do not use it: %s",
+                         "service %.*s is unhealthy since %.*s, and gets no calls by name: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
         else if (v.state == HEALTH_BAD)
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
-                         "service %.*s is unhealthy since %.*s, and callers do not use it unless "
+                         "service %.*s is unhealthy since %.*s, and gets no calls by name unless "
                          "minHealthPercent applies: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
         else if (w->state == INSTANCE_UNCHECKED && w->run.last == HEALTH_BAD && !*v.reason)
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
-                         "service %.*s has not been healthy yet, and callers do not use it: %s",
+                         "service %.*s has not been healthy yet, and gets no calls by name: %s",
                          STR_ARG(w->name), w->failure);
         buf_done(&since);
     }

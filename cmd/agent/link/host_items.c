@@ -122,7 +122,26 @@ static struct node *make_older(const struct agent_state *agent, const struct add
     return item;
 }
 
-void host_items_add_older(struct agent_state *a, struct buf *json)
+/* It is a row of proxy/telemetry/calls/call_summary.h. */
+static struct node *make_older_edge(const struct agent_state *agent,
+                                    const struct plaintext_caller *c, struct arena *a)
+{
+    struct node *row = node_new(a, NODE_MAP);
+    struct addr to = agent->self.address;
+    char at[ADDR_TEXT_MAX];
+
+    to.port = c->at.port;
+    set_text(row, "reporter", "destination", a);
+    set_text(row, "address", addr_format_ip(&c->at, at), a);
+    set_text(row, "service", addr_format(&to, at), a);
+    node_set(row, STR("port"), node_number(a, to.port));
+    node_set(row, STR("tcp"), node_bool(a, true));
+    node_set(row, STR("byAddress"), node_bool(a, true));
+    node_set(row, STR("open"), node_number(a, c->older));
+    return row;
+}
+
+void host_items_add_older(struct agent_state *a, const struct record_query *q, struct buf *json)
 {
     size_t count;
     uint64_t last;
@@ -135,7 +154,9 @@ void host_items_add_older(struct agent_state *a, struct buf *json)
     for (size_t i = 0; list && i < count; i++) {
         if (list[i].older > 0 &&
             (root || json_read(arena_str(&arena, buf_str(json)), &arena, &root, &ignored) == 0))
-            node_append(node_get(root, STR("items")), make_older(a, &list[i].at, &arena));
+            node_append(node_get(root, q->wants_edges ? STR("services") : STR("items")),
+                        q->wants_edges ? make_older_edge(a, &list[i], &arena)
+                                       : make_older(a, &list[i].at, &arena));
     }
     if (root) {
         buf_clear(json);

@@ -13,5 +13,6 @@ struct record_query;
  * "outside": the addresses at which programs listen for other hosts, and that are no service's. A
  * host without the query's service has no item. */
 void host_items_write(struct agent_state *a, const struct record_query *q, struct buf *json);
-/* Add the connections from before the capture of their ports to a response to "kinds". */
-void host_items_add_older(struct agent_state *a, struct buf *json);
+/* Add the connections from before the capture of their ports to a response to "kinds" or
+ * "edges". */
+void host_items_add_older(struct agent_state *a, const struct record_query *q, struct buf *json);

@@ -36,8 +36,8 @@ static void write_result(struct agent_state *a, const struct record_query *q, bo
                          (struct summary_time){loop_now_ms(a->loop), loop_wall_ms(a->loop)}, out);
     else
         record_query_run(q, recorders, count, with_paths, out);
-    if (q->wants_kinds && !q->is_summary)
-        host_items_add_older(a, out);
+    if (q->is_summary ? q->wants_edges : q->wants_kinds)
+        host_items_add_older(a, q, out);
 }
 
 void requests_page(struct agent_state *a, struct serve_request *r)

@@ -197,7 +197,7 @@ static void print_part(const char *before, struct str text)
     screen_print(text);
 }
 
-static void print_figures(const struct node *row)
+static void print_figures(const struct node *row, bool shows_open)
 {
     static const char *const counts[][2] = {{"failed", "failed"},
                                             {"refused", "refused"},
@@ -210,7 +210,8 @@ static void print_figures(const struct node *row)
 
     printf("%llu %s%s", calls, is_tcp ? "connection" : "call", calls == 1 ? "" : "s");
     for (size_t i = 0; i < COUNT(counts); i++) {
-        if (node_uint(row, counts[i][0]) > 0)
+        if (node_uint(row, counts[i][0]) > 0 &&
+            (shows_open || !str_eq(str_from(counts[i][0]), STR("open"))))
             printf(", %.*s %s", STR_ARG(node_text(row, counts[i][0])), counts[i][1]);
     }
     if (node_get(row, STR("p50Ms")))
@@ -227,14 +228,18 @@ static void print_rows(const struct node *page, const char *label, const char *p
 
     for (const struct node *n = node_first(page, path); n; n = n->next) {
         const struct node *who = node_get(n, str_from(party));
+        /* Callers do not report which instance an open connection has. */
+        const bool is_unnamed = who && who->kind == NODE_STRING && who->text.n == 0;
 
+        if (is_unnamed && node_uint(n, "calls") + node_uint(n, "waiting") == 0)
+            continue;
         begin_line(&s);
         if (who && who->kind == NODE_STRING)
-            screen_print(who->text.n ? who->text : STR("no instance"));
+            screen_print(is_unnamed ? STR("no instance") : who->text);
         print_part("", node_text(who, "namespace"));
         print_part(node_text(who, "namespace").n ? "/" : "", node_text(who, "name"));
         printf(": ");
-        print_figures(n);
+        print_figures(n, !is_unnamed);
     }
 }
 
@@ -369,7 +374,7 @@ static void print_calls(const struct node *page)
     }
     printf("last hour   ");
     if (total)
-        print_figures(total);
+        print_figures(total, true);
     else
         puts(node_path(page, "calls.total") ? "no call to it has ended"
                                             : "the server gives no counts");

@@ -46,6 +46,8 @@ static struct str name_host(struct call *c, struct str id)
 
     (void)str_cut(&path, '/', &domain); /* every identity has a path */
     name = service_name_identity(c, id, domain);
+    if (str_ends(name, STR(SERVICE_HOST_GONE)))
+        return STR(SERVICE_HOST_GONE);
     return str_starts(name, STR("host:")) ? arena_printf(&c->arena, " (%.*s)", STR_ARG(name))
                                           : STR("");
 }

@@ -313,6 +313,7 @@ DELETE /v1/hosts/{host}:
   200:
     removed: boolean
     unserved: string[]. The services that have lost their last instance.
+    addressWarning?: string. Calls to the host's address are no longer routed.
     envoyWarning?: string. Which Envoys keep the host's open streams.
 POST /v1/hosts/{host}/eject:
   200:

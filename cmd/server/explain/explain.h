@@ -29,6 +29,7 @@ void explain_free(struct explanation *e);
 
 struct recorded_call {
     const struct registry_host *host; /* that has recorded it */
+    struct str agent_version;         /* of that host, if another server has its session */
     enum listener_kind side;          /* inbound: no agent of the mesh has made it */
     struct str identity;              /* inbound: of a caller with a certificate, or empty */
     struct str caller;                /* outbound: the name of the calling service, or empty */

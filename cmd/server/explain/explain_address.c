@@ -1,6 +1,20 @@
 #include "cmd/server/explain/explain_address.h"
 
+#include "cmd/server/publish/presence.h"
+#include "cmd/server/session/session.h"
+#include "mesh/base/version.h"
+#include "mesh/schema/by_address.h"
 #include "mesh/snapshot/member_table.h"
+
+/* The server compiles the same rules for every host, but Envoy and older agents lack this part. */
+static bool routes_addresses(const struct explanation *e)
+{
+    const struct session *x = session_of(e->server, e->host->id);
+    const struct str version = x ? str_from(session_version(x)) : e->agent_version;
+
+    return !presence_has_envoy(e->server->presences, e->host->id) &&
+           (version.n == 0 || version_compare(version, STR(BY_ADDRESS_RELEASE)) >= 0);
+}
 
 bool explain_routed_address(struct explanation *e, const struct addr *to)
 {
@@ -9,7 +23,7 @@ bool explain_routed_address(struct explanation *e, const struct addr *to)
     struct err ignored; /* it is then explained as a direct call */
     struct str key;
 
-    if (!r)
+    if (!r || !routes_addresses(e))
         return false;
     key = arena_str(e->a, r->service);
     e->port = r->to.port;

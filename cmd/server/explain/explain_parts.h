@@ -59,7 +59,8 @@ struct explanation {
     bool is_recorded;     /* only the documents count, not which hosts are away at the moment */
     /* the caller */
     const struct registry_host *host;
-    struct str service; /* the key of the calling service; empty if the caller is a host */
+    struct str agent_version; /* as in struct recorded_call */
+    struct str service;       /* the key of the calling service; empty if the caller is a host */
     const struct host_view *view;
     struct addr source;           /* the address that the called host sees */
     const struct snapshot *rules; /* of the view: the rules that apply to the caller */

@@ -211,6 +211,7 @@ int explain_predict(struct compiled_views *views, const struct recorded_call *ca
                             .views = views,
                             .a = a,
                             .host = call->host,
+                            .agent_version = call->agent_version,
                             .is_recorded = true};
 
     e.end = &e.first;

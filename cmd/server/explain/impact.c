@@ -288,6 +288,7 @@ static bool read_call(const struct impact *m, const struct server_state *s, cons
                       struct recorded_call *out)
 {
     struct str side = node_text(row, "side"), port = node_text(row, "service");
+    const struct peer_query_host *there;
     uint64_t number;
 
     *out = (struct recorded_call){.host = registry_host_named(s->registry, node_text(row, "host")),
@@ -316,6 +317,8 @@ static bool read_call(const struct impact *m, const struct server_state *s, cons
             follow_join(m, s, row, out);
         return true;
     }
+    there = agent_elsewhere(m, out->host->id);
+    out->agent_version = there ? there->version : STR_NONE;
     out->is_bound = str_cut(&port, ':', &out->service) && str_uint(port, 1, UINT16_MAX, &number);
     if (out->is_bound)
         out->to.port = (uint16_t)number;

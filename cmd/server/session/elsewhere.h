@@ -19,7 +19,7 @@ struct elsewhere {
 struct peer_query_host {
     struct str server_id, server_name;
     bool is_server_stale;
-    struct str network;
+    struct str network, version; /* of its agent */
     int64_t since_ms;
     bool is_envoy;
     const struct node *state;         /* PEER_QUERY_STATES */

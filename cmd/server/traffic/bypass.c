@@ -2,27 +2,34 @@
 
 #include <stdlib.h>
 
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/publish.h"
-#include "cmd/server/traffic/history/history.h"
+#include "cmd/server/session/session.h"
+#include "cmd/server/traffic/history/parties.h"
+#include "mesh/base/version.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/by_address.h"
+#include "store/records/registry.h"
 #include "store/records/revision.h"
 
 #define CALLERS_NAMED 4u
-#define DELIVERY_MS   2000 /* for a change to reach the callers */
+#define DELIVERY_MS   2000  /* for a change to reach the callers */
+#define JOINING_MS    15000 /* for the agent of a new host to capture its calls */
 
 struct tally {
     struct bypass_caller caller;
-    size_t instances;
     bool is_selected;
 };
 
 struct search {
+    const struct server_state *server;
+    const struct history *history;
     const struct service *service;
     struct str host;
     int64_t from_ms;
-    struct map callers; /* the text of a caller -> struct tally */
-    struct map pairs;   /* the set of callers with an instance */
+    struct map callers;        /* "KIND NAMESPACE/NAME" -> struct tally */
+    struct map instance_hosts; /* the set of their names */
+    struct parties parties;    /* begun for the first caller that has only an address */
     struct arena *arena;
 };
 
@@ -58,29 +65,90 @@ static bool is_on_host(struct str instance, struct str host)
     return host.n == 0 || name.n == 0 || str_eq(name, host);
 }
 
-static void count_key(struct search *x, const struct history_key *k)
+static bool is_before_routing(const char *version)
+{
+    return version[0] && version_compare(str_from(version), STR(BY_ADDRESS_RELEASE)) < 0;
+}
+
+/* Of the agents at another server, only the oldest version is known. */
+static bool may_have_older_agent(const struct server_state *s, const struct registry_host *h)
+{
+    const struct session *x = session_of(s, h->id);
+    bool may = x && is_before_routing(session_version(x));
+
+    for (size_t i = 1; !x && i < peers_count(s->peers); i++)
+        may |= is_before_routing(peers_at(s->peers, i)->status.oldest_agent);
+    return may;
+}
+
+/* Do the calls of a member pass no agent that can route them? Any other member makes at most one
+ * more call on each HTTP connection that it has kept. */
+static bool passes_no_router(const struct search *x, const struct history_key *k)
+{
+    const struct registry_host *h = registry_host_named(x->server->registry, k->name.host);
+
+    return h && (k->plain_ms >= MAX(x->from_ms, h->created_ms + JOINING_MS) ||
+                 may_have_older_agent(x->server, h));
+}
+
+static bool is_peer(const struct search *x, const struct call_name *n)
+{
+    const struct party service = {PARTY_SERVICE, x->service->ns, x->service->name};
+    const struct str host = n->edge.from.kind == PARTY_HOST ? n->edge.from.name : n->host;
+
+    return n->instance.n > 0 && (host.n == 0 || !is_on_host(n->instance, host)) &&
+           (is_same_party(&n->edge.from, &service) || map_get(&x->instance_hosts, host));
+}
+
+/* A caller that has joined since gets its present name, and *host that of its host. */
+static struct bypass_caller find_caller(struct search *x, const struct history_key *k,
+                                        struct str *host)
 {
     const struct call_name *n = &k->name;
-    const struct party *from = &n->edge.from;
-    struct tally *t = map_get(&x->callers, k->texts[BY_CALLER]);
+    /* Only the destination knows that a connection is not HTTP, which would end by itself. */
+    struct bypass_caller c = {
+        .party = n->edge.from,
+        .keeps_connection = k->open > 0 && (n->is_destination || x->service->routes_by_address)};
+    const struct registry_host *joined;
 
+    *host = n->host;
+    if (c.party.kind != PARTY_ADDRESS) {
+        c.is_unroutable = c.keeps_connection || passes_no_router(x, k);
+        return c;
+    }
+    if (!x->parties.server)
+        parties_init(&x->parties, x->server, x->history);
+    joined = parties_find_member(&x->parties, c.party.name, &c.party);
+    if (joined)
+        *host = joined->name;
+    c.is_unroutable = c.keeps_connection || !joined;
+    return c;
+}
+
+static void count_key(struct search *x, const struct history_key *k)
+{
+    struct str host;
+    const struct bypass_caller c = find_caller(x, k, &host);
+    const struct party *from = &c.party;
+    const struct str key =
+        arena_printf(x->arena, "%d %.*s", (int)from->kind, STR_ARG(party_key(from, x->arena)));
+    struct tally *t = map_get(&x->callers, key);
+
+    if (x->service->routes_by_address && !c.is_unroutable)
+        return;
     if (!t) {
         t = ARENA_NEW(x->arena, struct tally);
         t->caller.party = (struct party){from->kind, arena_str(x->arena, from->ns),
                                          arena_str(x->arena, from->name)};
         t->caller.is_monitor = true;
-        map_put(&x->callers, k->texts[BY_CALLER], t);
+        map_put(&x->callers, key, t);
     }
-    t->caller.is_monitor &=
-        str_eq(n->route, STR(HISTORY_SCRAPE)) ||
-        by_address_is_monitor(x->service->monitors, from->name, from->ns, n->host);
-    t->caller.has_open_connection |= k->open > 0;
-    t->is_selected |= is_on_host(n->instance, x->host);
-    if (n->instance.n > 0)
-        t->instances += !map_put(&x->pairs,
-                                 arena_printf(x->arena, "%.*s\n%.*s", STR_ARG(k->texts[BY_CALLER]),
-                                              STR_ARG(n->instance)),
-                                 t);
+    t->caller.is_monitor &= str_eq(k->name.route, STR(HISTORY_SCRAPE)) ||
+                            by_address_is_monitor(x->service->monitors, from->name, from->ns, host);
+    t->caller.is_peer |= is_peer(x, &k->name);
+    t->caller.keeps_connection |= c.keeps_connection;
+    t->caller.is_unroutable |= c.is_unroutable;
+    t->is_selected |= is_on_host(k->name.instance, x->host);
 }
 
 static int compare_callers(const void *x, const void *y)
@@ -94,7 +162,7 @@ static int compare_callers(const void *x, const void *y)
 struct bypass_list bypass_find(const struct server_state *server, const struct history *h,
                                const struct service *s, struct str host, struct arena *a)
 {
-    struct search x = {.service = s, .host = host, .arena = a};
+    struct search x = {.server = server, .history = h, .service = s, .host = host, .arena = a};
     struct bypass_list list = {0};
     const struct map_entry *e;
 
@@ -103,43 +171,76 @@ struct bypass_list bypass_find(const struct server_state *server, const struct h
     x.from_ms = h->now_ms - BYPASS_RECENT_MS;
     if (s->routes_by_address)
         x.from_ms = MAX(x.from_ms, changed_ms(server, s, a) + DELIVERY_MS);
+    for (size_t i = 0; i < s->workload_count; i++) {
+        if (s->workloads[i]->host.n > 0)
+            map_put(&x.instance_hosts, s->workloads[i]->host, &x);
+    }
     for (size_t i = 0; (e = map_each(&h->keys.by_text, &i));) {
         if (is_bypass(&x, e->value))
             count_key(&x, e->value);
     }
     list.callers = ARENA_ARRAY(a, x.callers.count + 1, struct bypass_caller);
     for (size_t i = 0; (e = map_each(&x.callers, &i));) {
-        struct tally *t = e->value;
+        const struct tally *t = e->value;
 
-        t->caller.calls_every_instance = t->instances > 1 && t->instances >= s->workload_count;
         list.callers[list.count] = t->caller;
         list.count += t->is_selected;
     }
     qsort(list.callers, list.count, sizeof(*list.callers), compare_callers);
     map_done(&x.callers);
-    map_done(&x.pairs);
+    map_done(&x.instance_hosts);
+    if (x.parties.server)
+        parties_done(&x.parties);
     return list;
 }
 
-static struct str find_remedy(const struct service *s, bool has_member, bool has_stranger,
-                              struct arena *a)
+static void add_step(struct str *remedy, struct str step, struct arena *a)
 {
-    const char *joining = has_stranger ? "join their hosts to the mesh" : "";
-    const char *then = has_stranger && (has_member || !s->routes_by_address) ? ", and " : "";
+    *remedy =
+        arena_printf(a, "%.*s%s%.*s", STR_ARG(*remedy), remedy->n ? ", and " : "", STR_ARG(step));
+}
 
+static struct str find_remedy(const struct service *s, struct bypass_list list, struct arena *a)
+{
+    bool has_stranger = false, has_connection = false, has_other = false, has_peer = false,
+         has_client = false;
+    struct str remedy = STR("");
+
+    for (const struct bypass_caller *c = list.callers; c < list.callers + list.count; c++) {
+        has_peer |= c->is_peer && !c->is_monitor;
+        if (c->is_monitor || c->is_peer)
+            continue;
+        has_client = true;
+        has_stranger |= c->party.kind == PARTY_ADDRESS;
+        has_connection |= c->keeps_connection;
+        has_other |= c->party.kind != PARTY_ADDRESS && !c->keeps_connection;
+    }
+    if (!has_client)
+        return STR("its instances may need that to reach each other");
+    if (has_stranger)
+        add_step(&remedy, STR("join their hosts to the mesh"), a);
     if (!s->routes_by_address)
-        return arena_printf(
-            a, "%s%sgive Service %.*s the annotation " BY_ADDRESS_ANNOTATION ": " BY_ADDRESS_ROUTED,
-            joining, then, STR_ARG(s->name));
-    return arena_printf(a, "%s%s%s", joining, then,
-                        has_member ? BY_ADDRESS_ANNOTATION
-                            " covers only new connections through an agent of 0.9.0 or later"
-                                   : "");
+        add_step(&remedy,
+                 arena_printf(a,
+                              "give Service %.*s the annotation " BY_ADDRESS_ANNOTATION
+                              ": " BY_ADDRESS_ROUTED,
+                              STR_ARG(s->name)),
+                 a);
+    if (!s->routes_by_address && has_peer)
+        add_step(&remedy, STR("list the instances that call each other in " MONITORS_ANNOTATION),
+                 a);
+    if (s->routes_by_address && has_other)
+        add_step(&remedy,
+                 STR(BY_ADDRESS_ANNOTATION " covers only new connections through an agent "
+                                           "of " BY_ADDRESS_RELEASE " or later"),
+                 a);
+    else if (has_connection)
+        add_step(&remedy, STR("make them reconnect"), a);
+    return remedy;
 }
 
 struct str bypass_describe(const struct service *s, struct bypass_list list, struct arena *a)
 {
-    bool has_member = false, has_stranger = false;
     struct str names = STR("");
     size_t count = 0;
 
@@ -148,8 +249,6 @@ struct str bypass_describe(const struct service *s, struct bypass_list list, str
 
         if (c->is_monitor)
             continue;
-        has_stranger |= c->party.kind == PARTY_ADDRESS;
-        has_member |= c->party.kind != PARTY_ADDRESS;
         if (count++ < CALLERS_NAMED)
             names = arena_printf(a, "%.*s%s%.*s", STR_ARG(names), names.n ? ", " : "",
                                  STR_ARG(party_label(&c->party, a)));
@@ -160,5 +259,5 @@ struct str bypass_describe(const struct service *s, struct bypass_list list, str
         names = arena_printf(a, "%.*s and %zu more", STR_ARG(names), count - CALLERS_NAMED);
     return arena_printf(a, "%.*s %s %.*s by address, which bypasses its routes and drains; %.*s",
                         STR_ARG(names), count == 1 ? "calls" : "call", STR_ARG(s->name),
-                        STR_ARG(find_remedy(s, has_member, has_stranger, a)));
+                        STR_ARG(find_remedy(s, list, a)));
 }

@@ -16,10 +16,11 @@ struct server_state;
 struct service;
 
 struct bypass_caller {
-    struct party party;        /* PARTY_ADDRESS: it is outside the mesh */
-    bool is_monitor;           /* the service lists it as one, or all its calls were scrapes */
-    bool calls_every_instance; /* of several; a caller that balances by itself does so too */
-    bool has_open_connection;
+    struct party party;    /* PARTY_ADDRESS: it is outside the mesh */
+    bool is_monitor;       /* the service lists it as one, or all its calls were scrapes */
+    bool is_peer;          /* it calls other instances from the host of one, as replicas do */
+    bool keeps_connection; /* that routing does not move */
+    bool is_unroutable;    /* it would bypass them even if the service routed calls by address */
 };
 
 struct bypass_list {
@@ -28,9 +29,9 @@ struct bypass_list {
 };
 
 /* List those that have a connection open or have called lately. If the service routes calls by
- * address, calls that ended before it did are left out. A `host` that is not empty selects the
- * callers of the instances on the host with that name, and those whose instance is not known.
- * `h` may be NULL. */
+ * address, a call that has ended counts only if the next one would be direct too. A `host` that is
+ * not empty selects the callers of the instances on the host with that name, and those whose
+ * instance is not known. `h` may be NULL. */
 struct bypass_list bypass_find(const struct server_state *server, const struct history *h,
                                const struct service *s, struct str host, struct arena *a);
 /* Return a sentence that names the callers other than monitors, and the remedy. It is empty if

@@ -243,6 +243,11 @@ while app != "v1":
     app = answer.read() and answer.headers["x-app"]
     time.sleep(0.1)
 """
+NO_AUTO_MTLS = """apiVersion: mesh.istio.io/v1alpha1
+kind: MeshConfig
+metadata: {name: default, namespace: istio-system}
+spec: {enableAutoMtls: false}
+"""
 SCRAPE = {"X-Prometheus-Scrape-Timeout-Seconds": "10"}
 
 
@@ -298,6 +303,7 @@ def test_each_counts_once_for_its_service():
         labels = {"reporter": "source", "destination_service": "shop.default.svc.cluster.local"}
         assert client.metric("istio_tcp_connections_opened_total", **labels) == 4
         assert client.metric("istio_tcp_connections_opened_total", response_flags="UF", **labels) == 1
+        wait_until("the log has its service", lambda: "MembersCluster|shop.default." in client.access_log.read_text())
         assert "service default/shop on host box" in mesh.control.weft("explain", "client", f"{box.ip4}:8080").stdout
 
 
@@ -330,7 +336,11 @@ def test_a_service_can_have_them_routed():
             "the open connection is known",
             lambda: any(r["route"] == "by address" and r.get("open") for r in mesh.api("GET", target)[1]["rows"]),
         )
+        refused = mesh.apply_raw(NO_AUTO_MTLS + service("web", 8080, routed))
+        assert refused.returncode == 4 and "needs enableAutoMtls" in refused.stderr
         mesh.apply(service("web", 8080, routed) + service("raw", 8081, routed))
+        refused = mesh.apply_raw(NO_AUTO_MTLS)
+        assert refused.returncode == 4 and "needs enableAutoMtls" in refused.stderr
         assert kept.popen.wait(PATIENCE) == 0, kept.text()
         assert served(client, 8080) == served(client, 8080, f"[{second.ip6}]") == served(second, 8080) == {"v1"}
         assert served(client, 8080, headers=SCRAPE) == served(monitor, 8080) == served(monitor, 8081) == {"v2"}
@@ -353,3 +363,27 @@ def test_a_service_can_have_them_routed():
         mesh.start_server()
         mesh.delete("Service", "web")
         assert served(client, 8080) == {None} and served(client, 8080, first.ip4) == {"v1"}
+        assert f"calls to {second.ip4} are no longer routed" in mesh.control.weft("host", "remove", "v2").stderr
+
+
+def test_a_connection_from_before_the_join_is_named():
+    with Mesh() as mesh:
+        mesh.server()
+        box = mesh.host("box").service("shop", 8080).app("shop", 8080, APP, NAME="box")
+        client = mesh.host("client")
+        kept = client.start("kept", PYTHON, "-c", KEPT, box.ip4, "8080")
+        wait_until("it is open", lambda: client.ip4 in box.run("ss", "-Htn", "state", "established").stdout)
+        box.join()
+        client.join()
+
+        def bypassed():
+            return mesh.api("POST", "/v1/hosts/box/drain?dryRun=true", {})[1]["bypassed"]
+
+        wait_until("the server knows it", lambda: any(text.startswith("client calls shop") for text in bypassed()))
+        said = box.weft("drain", "shop")
+        assert "client calls shop by address" in said.stderr and "other callers do not use it" in said.stdout
+        (mesh.control.dir / "routed.yaml").write_text(service("shop", 8080, {"weft/calls-by-address": "routed"}))
+        preview = mesh.control.weft("apply", "--dry-run", "-f", "routed.yaml")
+        assert "drains; make them reconnect" in preview.stdout + preview.stderr
+        kept.stop()
+        wait_until("it has ended", lambda: not bypassed())

@@ -8,6 +8,7 @@ from fixtures.documents import STRICT
 from mesh import APP, PYTHON, Mesh, wait_until
 from sites import must, self_signed
 
+KEPT = "import socket, sys, time; s = socket.create_connection((sys.argv[1], 5432)); time.sleep(600)"
 # Holds a connection, and says for each line of its input whether that still works.
 POOL = r"""
 import socket, sys
@@ -151,6 +152,8 @@ def test_a_site_follows_the_split_of_its_service(m):
     assert "WEFT2114" not in c.weft("analyze").stdout
     assert visited(to(0, subset="v1"), to(100, subset="v2")) == {"v1": 0, "v2": 40}
     assert visited(to(100, "shop-v1"), to(0, subset="v2")) == {"v1": 40, "v2": 0}
+    one_path = {"match": [{"uri": {"prefix": "/cart"}}], "route": [to(100, subset="v1")]}
+    assert "WEFT2114" in m.apply_raw(document("VirtualService", "shop", {"hosts": ["shop"], "http": [one_path]})).stderr
 
 
 def test_a_new_route_names_the_callers_that_bypass_it(m):
@@ -167,6 +170,19 @@ def test_a_new_route_names_the_callers_that_bypass_it(m):
     m.wait_synced()
     wait_until("the caller is named", lambda: "sender calls mail by address" in warnings(), every=0.5)
     assert "weft/calls-by-address: routed" in m.control.weft("apply", "-f", "-", text=route).stderr
+
+
+def test_a_trial_lists_a_connection_that_is_open_already(m):
+    ledger = m.host("ledger").service("ledger", 5432, protocol="tcp").app("ledger", 5432, APP, MODE="banner").join()
+    replica = m.host("replica").join()
+    m.wait_synced()
+    replica.settle().start("kept", PYTHON, "-c", KEPT, ledger.ip4)
+    wait_until("it is open", lambda: "1 open now" in m.control.weft("describe", "service", "ledger").stdout, every=0.5)
+    assert "no instance" not in m.control.weft("describe", "service", "ledger").stdout
+    m.apply(only("ledger", "cart", annotations={"istio.io/dry-run": "true"}))
+    wait_until(
+        "it is listed", lambda: "would refuse host:replica" in m.control.weft("describe", "service", "ledger").stdout
+    )
 
 
 def test_a_trial_lists_whom_it_would_refuse_and_hosts_have_names(m):
@@ -196,3 +212,5 @@ def test_a_trial_lists_whom_it_would_refuse_and_hosts_have_names(m):
     assert account not in c.weft("analyze").stdout
     must(c.weft("host", "eject", "job"))
     assert f"{account} is not in the mesh" in c.weft("analyze").stdout
+    must(c.weft("host", "remove", "job"))
+    assert f"{account} (a host that is gone)" in c.weft("policy", "suggest", "stock").stdout

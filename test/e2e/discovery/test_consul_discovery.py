@@ -186,6 +186,21 @@ def test_a_drained_instance_may_fail_its_check(fleet):
         b.settle()
 
 
+def test_a_maintenance_is_in_the_audit_log(fleet):
+    def rows():
+        items = sorted(fleet.api("GET", "/v1/audit?limit=100")[1]["items"], key=lambda r: r["n"])
+        mine = [r for r in items if r["actor"] == "host b: uid 0 (root)"]
+        return [(r["action"], re.sub("@[0-9a-f]+", "", r["message"])) for r in mine]
+
+    for path in "service/maintenance/web3", "maintenance":
+        for query in "true&reason=new+disk", "true", "false", "false":
+            put(fleet["b"], f"{path}?enable={query}")
+    wanted = [("host.drain", "web: by Consul's API: new disk"), ("host.undrain", "web: by Consul's API")]
+    wanted += [("host.drain", "by Consul's API: new disk"), ("host.undrain", "by Consul's API")]
+    wait_until("each change has one row", lambda: rows() == wanted)
+    fleet["b"].settle()
+
+
 def test_bad_queries_get_a_reason(fleet):
     a = fleet["a"]
     assert call(a, "health/service/web?filter=x") == (400, None, "weft does not support the parameter filter")

@@ -43,6 +43,7 @@ static void write_session(const struct session *x, unsigned topics, struct json_
     const struct map_entry *e;
 
     json_str_if(w, "network", viewer.network);
+    json_cstr(w, "version", session_version(x));
     json_int(w, "sinceMs", session_since_ms(x));
     json_bool(w, "learnsServers", true); /* for servers of release 0.8.0 */
     if (!(topics & PEER_QUERY_VIEWERS))
@@ -216,6 +217,7 @@ static void take_host(struct peer_query *c, const struct peer_query_answer *from
                                   .server_name = from->name,
                                   .is_server_stale = node_is_true(from->root, "stale"),
                                   .network = node_text(row, "network"),
+                                  .version = node_text(row, "version"),
                                   .is_envoy = node_is_true(row, "envoy"),
                                   .state = node_get(row, STR("state")),
                                   .subscriptions = node_get(row, STR("subscriptions"))};

@@ -10,6 +10,8 @@
 #include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/virtual_service.h"
+#include "mesh/schema/by_address.h"
+#include "store/records/registry.h"
 
 /* Limit (Documents): Services for which one change names the callers that bypass its routes.
  * If exceeded: Those of further services are not named. */
@@ -24,6 +26,13 @@ static void add_service(const struct catalog *all, struct str host, struct str n
         map_put(routed, arena_printf(a, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name)), s);
 }
 
+static bool is_routing_service(const struct object *o)
+{
+    return o->meta.kind->id == KIND_SERVICE &&
+           str_eq(labels_get(&o->meta.annotations, STR(BY_ADDRESS_ANNOTATION)),
+                  STR(BY_ADDRESS_ROUTED));
+}
+
 /* Add the services whose calls the document routes, by "NAMESPACE/NAME". */
 static void add_services(const struct catalog *all, const struct object *o, struct arena *a,
                          struct map *routed)
@@ -31,6 +40,8 @@ static void add_services(const struct catalog *all, const struct object *o, stru
     const struct virtual_service *vs = o->spec;
     const struct gwapi_route *route = o->spec;
 
+    if (is_routing_service(o))
+        add_service(all, o->meta.name, o->meta.ns, a, routed);
     if (o->meta.kind->id == KIND_VIRTUAL_SERVICE && virtual_service_is_for_mesh(vs)) {
         for (size_t i = 0; i < vs->hosts_count; i++)
             add_service(all, vs->hosts[i], o->meta.ns, a, routed);
@@ -43,12 +54,47 @@ static void add_services(const struct catalog *all, const struct object *o, stru
     }
 }
 
+/* Return the Service with which the change has the calls of `s` routed, or NULL. */
+static const struct object *find_routing(const struct change *x, const struct service *s)
+{
+    for (size_t i = 0; i < x->objects.count; i++) {
+        const struct object *o = x->objects.items[i];
+
+        if (is_routing_service(o) && str_eq(o->meta.name, s->name) && str_eq(o->meta.ns, s->ns) &&
+            !change_deletes(x, i))
+            return o;
+    }
+    return NULL;
+}
+
 static void warn(const struct api_call *c, struct change *x, const struct history *h,
                  const struct service *s)
 {
-    const struct str text =
-        bypass_describe(s, bypass_find(c->server, h, s, STR_NONE, x->arena), x->arena);
+    const struct object *routing = find_routing(x, s);
+    struct service after = *s;
+    struct bypass_list list;
+    struct str text, peer = STR_NONE;
+    size_t count = 0;
 
+    if (routing)
+        after.monitors = labels_get(&routing->meta.annotations, STR(MONITORS_ANNOTATION));
+    list = bypass_find(c->server, h, &after, STR_NONE, x->arena);
+    after.routes_by_address |= routing != NULL;
+    for (size_t i = 0; i < list.count; i++) {
+        const struct bypass_caller *one = &list.callers[i];
+
+        if (routing && one->is_peer && !one->is_monitor)
+            peer = party_label(&one->party, x->arena);
+        else if (!routing || one->is_unroutable)
+            list.callers[count++] = *one;
+    }
+    if (peer.n)
+        findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
+                     "the instances of %.*s call each other by address, and will reach any "
+                     "instance; if they are replicas, list %.*s in " MONITORS_ANNOTATION,
+                     STR_ARG(s->name), STR_ARG(peer));
+    list.count = count;
+    text = bypass_describe(&after, list, x->arena);
     if (text.n)
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING, "%.*s", STR_ARG(text));
 }
@@ -81,4 +127,22 @@ void bypass_warning_add(const struct api_call *c, struct change *x, const struct
         }
     }
     map_done(&routed);
+}
+
+struct str bypass_warning_of_removal(struct api_call *c, const struct registry_host *h)
+{
+    const struct catalog *all = publish_catalog(c->server->publish);
+
+    for (size_t i = 0; i < all->service_count; i++) {
+        const struct service *s = all->services[i];
+
+        for (size_t k = 0; s->routes_by_address && k < s->workload_count; k++) {
+            if (str_eq(s->workloads[k]->host_id, h->id))
+                return arena_printf(&c->arena,
+                                    "calls to %.*s are no longer routed to other instances of "
+                                    "%.*s; change the callers that dial this address",
+                                    STR_ARG(h->address), STR_ARG(s->name));
+        }
+    }
+    return STR_NONE;
 }

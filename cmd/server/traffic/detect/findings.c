@@ -4,6 +4,7 @@
 
 #include "cmd/server/traffic/detect/conditions.h"
 #include "mesh/base/text.h"
+#include "mesh/schema/by_address.h"
 #include "mesh/schema/expected_traffic.h"
 
 #define CRAWLED_MIN 20u /* this many unknown destinations indicate a crawler */
@@ -37,6 +38,11 @@ static bool is_at_limit(const struct match *m)
 static bool is_given_up(const struct match *m)
 {
     return is_departure(m->evidence.worst);
+}
+
+static bool is_by_address(const struct match *m)
+{
+    return str_eq(m->evidence.worst->name.route, STR(HISTORY_BY_ADDRESS));
 }
 
 static bool is_at_gateway(const struct match *m)
@@ -142,6 +148,12 @@ static const struct row instance_rows[] = {
     {"instance", instance_fails, is_given_up, FACT | ERROR, 0,
      "{service} does not answer at instance {instance} before its callers give up",
      "at instance {instance}, " FAILED_TRIES "at other instances: {cause}", SEE_FAILURES},
+    {"instance", instance_fails, is_by_address, FACT | ERROR, 0,
+     "{service} fails at instance {instance}: {cause}",
+     "at instance {instance}, " FAILED_TRIES "at other instances: {cause}",
+     "repair that instance, which is called by address; list callers that only check it in the "
+     "Service's annotation " MONITORS_ANNOTATION "; if any instance may serve the others, set "
+     BY_ADDRESS_ANNOTATION ": " BY_ADDRESS_ROUTED},
     {"instance", instance_fails, NULL, FACT | ERROR, 0,
      "{service} fails at instance {instance}: {cause}",
      "at instance {instance}, " FAILED_TRIES "at other instances: {cause}", SEE_FAILURES},

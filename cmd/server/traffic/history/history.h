@@ -61,7 +61,8 @@ struct history_key {
     int64_t first_ms, last_ms;        /* of its latest run of calls; 0 after a restart */
     int64_t served_ms;                /* of its last served call, or 0 */
     int64_t
-        reached_ms; /* the instance has served a call at this time or later; 0 after a restart */
+        reached_ms;   /* the instance has served a call at this time or later; 0 after a restart */
+    int64_t plain_ms; /* of its last call without mutual TLS; 0 after a restart */
     uint64_t open, waiting, stuck[CALL_STUCK_AGES]; /* now */
 };
 

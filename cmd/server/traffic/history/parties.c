@@ -105,6 +105,16 @@ static struct party caller_at(const struct parties *p, const struct registry_hos
     return (struct party){PARTY_HOST, STR_NONE, h->name};
 }
 
+const struct registry_host *parties_find_member(const struct parties *p, struct str address,
+                                                struct party *out)
+{
+    const struct registry_host *h = map_get(&p->hosts, address);
+
+    if (h)
+        *out = caller_at(p, h, STR_NONE);
+    return h;
+}
+
 /* A call that a rule has ended names its service as the client wrote it, perhaps in short. */
 static const struct service *find_service(struct parties *p, struct str authority, struct str ns)
 {

@@ -18,6 +18,7 @@ struct parties {
     struct arena arena;
 };
 
+struct registry_host;
 struct registry_workload;
 struct service;
 struct party parties_of_workload(const struct registry_workload *w);
@@ -27,6 +28,9 @@ void parties_done(struct parties *p);
 /* `row` is one of proxy/telemetry/calls/call_summary.h, with "host". Returns false if it is
  * about no service, as a connection to an unused port is. */
 bool parties_of_row(struct parties *p, const struct node *row, struct edge_name *out);
+/* Return the host that has this address now, with the party as which it calls, or NULL. */
+const struct registry_host *parties_find_member(const struct parties *p, struct str address,
+                                                struct party *out);
 /* Has the caller's agent relayed the calls of this row to the address of an instance? */
 bool parties_is_by_address(struct parties *p, const struct node *row);
 /* Does the destination's Service list the caller, which is on this host, as a monitor? */

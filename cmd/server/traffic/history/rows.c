@@ -106,6 +106,8 @@ static void add_to_history(struct round *r, struct parties *p, const struct node
     if (span_ms > 0 && span_ms < EDGE_SPAN_S * 1000)
         add_gap(r, row, EDGE_SPAN_S * 1000, span_ms);
     history_add(r->history, k, &c, MIN(first_ms, last_ms), last_ms);
+    if (node_is_true(row, "isPlain"))
+        k->plain_ms = MAX(k->plain_ms, last_ms);
     r->has_calls = true;
     r->oldest_ms = MIN(r->oldest_ms, last_ms);
 }

@@ -83,6 +83,24 @@ static bool weigh_peers(const struct run *r, struct traffic_finding *f)
     return is_in_service;
 }
 
+/* Callers by name avoid a withdrawn instance, so their earlier calls say nothing of the network
+ * of one that still dials it. */
+static bool is_path_to_withdrawn(const struct run *r, const struct traffic_finding *f)
+{
+    const struct roster_host *h =
+        str_eq(f->kind, STR("path")) ? roster_host_of(r->judgement->roster, f->instance) : NULL;
+    bool is_withdrawn = false;
+
+    for (const struct roster_instance *one = h ? h->instances : NULL; one; one = one->next) {
+        if (!is_same_party(&one->service, &f->service))
+            continue;
+        if (!one->is_withdrawn)
+            return false;
+        is_withdrawn = true;
+    }
+    return is_withdrawn;
+}
+
 static void copy_texts(struct traffic_finding *f, struct arena *a)
 {
     struct str *const texts[] = {&f->service.ns, &f->service.name, &f->instance, &f->host,
@@ -107,8 +125,8 @@ static void collect(void *arg, const struct traffic_finding *f)
     if (f->steps && recovered_ms >= r->longer.from_ms && !str_eq(f->kind, STR("waiting")))
         evidence_discount(&one->finding, recovered_ms);
     incidents_recall(r->judgement->incidents, &one->finding);
-    if (may_be_restart(r, &one->finding) || !weigh_peers(r, &one->finding) ||
-        map_put(&r->seen, subject, r))
+    if (may_be_restart(r, &one->finding) || is_path_to_withdrawn(r, f) ||
+        !weigh_peers(r, &one->finding) || map_put(&r->seen, subject, r))
         return;
     copy_texts(&one->finding, &r->arena);
     one->next = r->findings;

@@ -2,6 +2,7 @@
 #include "test/test.h"
 
 #include "mesh/catalog/routed.h"
+#include "mesh/kinds/service.h"
 #include "mesh/schema/role.h"
 
 TEST(only_the_registered_port_of_a_hosts_instance_is_routed)
@@ -13,6 +14,7 @@ TEST(only_the_registered_port_of_a_hosts_instance_is_routed)
         {"h", NULL, NULL, 8080, 80},
         {"h", WITHDRAWN_DRAINED, NULL, 8080, 80},
         {"h", NULL, NULL, 9000, 0},  /* the Service names only other ports of its host */
+        {"h", NULL, NULL, 22, 0},    /* its document does not list the port */
         {NULL, NULL, NULL, 8080, 0}, /* a WorkloadEntry can have any address */
         {"h", NULL, ROLE_SHARED, 8080, 80},
         {"h", WITHDRAWN_UNHEALTHY, ROLE_SHARED, 8080, 0},
@@ -20,6 +22,8 @@ TEST(only_the_registered_port_of_a_hosts_instance_is_routed)
     };
     struct service_port ports[] = {{.number = 22, .target_port = 22},
                                    {.number = 80, .target_port = 8080}};
+    struct service_document_port listed = {.port = 80};
+    const struct service_document document = {.ports = &listed, .ports_count = 1};
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct label role = {STR(ROLE_LABEL), str_from(rows[i].role)};
@@ -39,7 +43,7 @@ TEST(only_the_registered_port_of_a_hosts_instance_is_routed)
         struct arena a;
 
         arena_init(&a);
-        routed_find_addresses(&s, &a);
+        routed_find_addresses(&s, &document, &a);
         assert_int_equal(s.routed_count, rows[i].port != 0);
         assert_int_equal(s.routed[0].port, rows[i].port);
         assert_int_equal(s.routed[0].at.port, rows[i].port ? rows[i].registered : 0);

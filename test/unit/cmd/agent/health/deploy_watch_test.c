@@ -261,3 +261,39 @@ TEST(the_baseline_has_recurring_errors_and_none_of_an_outage)
                      (unsigned)t.calls);
     }
 }
+
+static struct call_counts timed(uint64_t calls, uint32_t ms)
+{
+    struct call_counts c = {.n = {[COUNTER_CALLS] = calls, [COUNTER_SUM_MS] = calls * ms}};
+
+    c.n[COUNTER_LATENCY + latency_bucket(ms)] = calls;
+    return c;
+}
+
+TEST(checks_by_a_balancer_do_not_hide_a_slow_build)
+{
+    static const struct {
+        uint32_t before_ms, after_ms;
+        bool is_slow;
+    } rows[] = {{4, 1500, true}, {4, 4, false}, {200, 200, false}};
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct call_counts checks = timed(50, 1), calls = timed(10, rows[i].after_ms);
+        struct deploy_durations all = {calls, calls, timed(10, rows[i].before_ms)};
+        struct deploy_watch w = {.before = {.durations = all.others, .unchecked = all.others}};
+
+        call_counts_add(&w.before.durations, &checks);
+        call_counts_add(&all.own, &checks);
+        call_counts_add(&all.known, &checks);
+        call_counts_add(&all.others, &checks);
+        while (w.watched_ms < 120000) {
+            w.watched_ms += 10000;
+            deploy_latency_add(&w.latency, &all, w.watched_ms);
+            deploy_latency_add(&w.unchecked,
+                               &(struct deploy_durations){.own = calls, .known = calls},
+                               w.watched_ms);
+        }
+        CHECK_INT(deploy_watch_slowness(&w, 30000).kind,
+                  rows[i].is_slow ? SLOWNESS_LASTING : SLOWNESS_NONE);
+    }
+}
