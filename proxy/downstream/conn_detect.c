@@ -192,8 +192,11 @@ enum conn_state conn_on_accept(struct conn *c)
         routed = NULL;
         c->client.info.listener = client_listener(&c->client, c->snap->root);
     }
-    if (!c->client.info.listener)
+    if (!c->client.info.listener) {
+        if (c->client.socket == SOCKET_INBOUND) /* or it would count as a call from this host */
+            c->client.info.kind = LISTENER_INBOUND;
         return conn_refuse(c, OUTCOME_NO_LISTENER);
+    }
     c->client.info.kind = c->client.info.listener->kind;
     c->client.info.has_bound_source = has_bound_source(&c->client.info);
     client_find_source(&c->client, c->snap->root);
