@@ -292,11 +292,33 @@ void allow_warn_of_use(struct allow *x)
              x->args->rest[0], STR_ARG(x->service_name));
 }
 
+/* It is not known which program of a host has called in plaintext, so all its identities are added.
+ * Returns false if it has none. */
+static bool add_identities(struct allow *x, struct str host)
+{
+    const struct str own = node_text(explain(x, host), "identity");
+
+    if (own.n == 0)
+        return false;
+    add_other(x, own);
+    for (const struct node *n = node_first(fetch_host(x, host), "services"); n; n = n->next) {
+        const struct str identity = node_text(explain(x, n->text), "identity");
+
+        if (identity.n > 0)
+            add_other(x, identity);
+    }
+    return true;
+}
+
+/* A caller that has joined since is kept by identity, because an address admits anybody there. */
 static void add_addresses(struct allow *x, const struct node *first)
 {
     for (const struct node *n = first; n; n = n->next) {
         struct cidr block;
 
+        if (args_has(x->args, "keep") && node_is_true(n, "nextIsMutual") &&
+            add_identities(x, node_text(n, "host")))
+            continue;
         if (cidr_parse(node_text(n, "address"), &block))
             add_other(x, node_text(n, "address"));
     }

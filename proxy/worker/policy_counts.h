@@ -1,5 +1,5 @@
 /* Counts how often rules of AuthorizationPolicies refused, audited, or would have refused in a dry
- * run. It also keeps the callers that the policies of a dry run, those on trial, would have refused.
+ * run. It also keeps the callers that such policies, those on trial, would have refused.
  *
  * Ownership: one table per proxy. A count outlives its policy; the callers are forgotten when a
  *            policy on trial changes.

@@ -614,6 +614,7 @@ PlaintextCaller:
   host?: string. The caller's host, if it is a member.
   at: string. The host of the service.
   port open: integer
+  nextIsMutual?: boolean. Its host has joined since, so its new connections have mutual TLS.
   last: time
 
 Backend:

@@ -418,6 +418,10 @@ static void write_caller(struct refusal_report *r, struct str host_id,
     json_str(&r->w, "at", host_name(r, host_id));
     json_time(&r->w, "last", c->last_ms);
     json_uint(&r->w, "open", c->open);
+    json_flag(&r->w, "nextIsMutual",
+              has_joined ||
+                  (from && c->older > 0 && c->older == c->open && !container_port_of(&labels) &&
+                   plain_callers_has_joined(r->server, from, 0)));
     json_end(&r->w);
     r->connections += c->open;
 }

@@ -41,7 +41,7 @@ bool plain_callers_has_joined(const struct server_state *s, const struct registr
 /* Write a JSON object about the change from the documents `before` to those `after`:
  *
  *   callers      those that it refuses; "at" is the called host, and "host" the caller if it is one
- *                of the mesh
+ *                of the mesh; "nextIsMutual" says that its new connections have mutual TLS
  *   joined       the same for those that have joined since their last call, and are not refused
  *   unknown      hosts whose agents have not reported since the server started, or may report to a
  *                server that is silent

@@ -68,6 +68,7 @@ def test_the_first_policy_stops_for_connections_from_before_the_join(m):
     wait_until(
         "the dry run names the pool", lambda: f"reset: {orders.ip4} at db" in allow("--dry-run").stdout, every=0.5
     )
+    assert "ipBlocks" not in allow("--dry-run").stdout
     stopped = allow()
     assert stopped.returncode != 0 and "restart the programs" in stopped.stderr and works()
     pool.stdin.close()
