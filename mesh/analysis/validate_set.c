@@ -15,6 +15,7 @@
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/shared_issuers.h"
 #include "mesh/kinds/site.h"
+#include "mesh/kinds/virtual_service.h"
 #include "mesh/schema/namespace_list.h"
 
 /* The MeshConfig's CA certificates get the same checks as a Credential's. */
@@ -283,6 +284,19 @@ static void add_dependents(struct world *w, const struct object_meta *m, const s
                           stem_of(m->name, site_policy_name(&w->scratch, STR(""), i)));
 }
 
+/* The routes of gateways to the hosts of a new VirtualService may bypass its subsets. */
+static void add_bypassing(struct world *w, const struct object *o, struct dependents *d)
+{
+    const struct virtual_service *vs = o->spec;
+
+    if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || !validate_index_find(w->index, &o->meta) ||
+        !virtual_service_is_for_mesh(vs))
+        return;
+    for (size_t i = 0; i < vs->hosts_count; i++)
+        related_add(&d->routes, w->index, RELATED_DESTINATION,
+                    world_fqdn(w, vs->hosts[i], o->meta.ns));
+}
+
 /* Check the references that a change may break. */
 static void check_dependents(struct world *w, struct findings *f)
 {
@@ -290,8 +304,10 @@ static void check_dependents(struct world *w, struct findings *f)
     struct dependents d = {none, none, none, false};
     const struct map_entry *lost;
 
-    for (size_t i = 0; i < w->touched->count; i++)
+    for (size_t i = 0; i < w->touched->count; i++) {
         add_dependents(w, &w->touched->items[i]->meta, w->replaced[i], &d);
+        add_bypassing(w, w->touched->items[i], &d);
+    }
     for (size_t i = 0; (lost = map_each(&w->lost_hosts, &i));)
         related_add(&d.routes, w->index, RELATED_DESTINATION, lost->key);
     w->wants_breaks_only = true;

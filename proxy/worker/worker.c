@@ -147,7 +147,7 @@ void worker_apply(struct worker *w, struct snapshot *s)
     if (old && !has_same_labels(old->root, s))
         w->labels_changes++;
     if (!old || old->root->trials != s->trials)
-        policy_counts_forget_callers(&w->proxy->policies, loop_wall_ms(w->loop));
+        policy_counts_set_trials(&w->proxy->policies, s->trials, loop_wall_ms(w->loop));
 
     w->snap = snap_new(s);
     w->trust_changes++;
