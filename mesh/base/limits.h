@@ -74,6 +74,9 @@
 /* Limit (HTTP): Time to receive the request headers, from their first byte.
  * If exceeded: 408, and the connection is closed. */
 #define LIMIT_HEAD_MS 10000
+/* Limit (HTTP): Pause in a request body at a gateway. If the body's length is unknown, this ends
+ * when the response begins, and does not apply to gRPC.
+ * If exceeded: 408, and the connection or HTTP/2 stream is closed. */
 #define LIMIT_BODY_MS 60000
 /* Limit (HTTP): Minimum bytes per second at which a connection to a gateway sends request bodies of
  * known length, all streams together. It may pause or fall behind by LIMIT_BODY_MS.

@@ -277,8 +277,7 @@ enum state http1_take_request(struct http1 *c)
     c->codec.streams = 1;
     c->stall_ms = http1_now_ms(c);
     c->pace = (struct pace){.at_ms = c->stall_ms};
-    http1_wake_by(c, c->stall_ms + (c->codec.refuses_slow && p->s.in_head.framing == HTTP_BODY_LENGTH ? PACE_LOOK_MS
-                                                                                                      : LIMIT_WRITE_STALL_MS));
+    http1_wake_by(c, c->stall_ms + (c->codec.refuses_slow && http_has_body(&p->s.in_head) ? PACE_LOOK_MS : LIMIT_WRITE_STALL_MS));
     head_done(c, &p->s.in_head);
     if (asks_for_h2c(c, &p->s.in_head)) {
         c->upgraded = true;

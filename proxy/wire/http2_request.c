@@ -177,7 +177,8 @@ void http2_request_done(struct http2 *c, struct http2_stream *h, bool ended)
     h->s.in_has_head = true;
     http2_reward(&c->frames, WINDOW_WORTH);
     stream_note(&h->s, STREAM_NOTE_HEAD);
-    if (c->codec.refuses_slow && head->framing == HTTP_BODY_LENGTH && !ended) {
+    if (c->codec.refuses_slow && !ended &&
+        (head->framing == HTTP_BODY_LENGTH || (head->framing != HTTP_BODY_TUNNEL && !grpc_is(head)))) {
         h->is_paced = true;
         http2_wake_by(c, http2_now_ms(c) + PACE_LOOK_MS);
     }

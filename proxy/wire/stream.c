@@ -68,15 +68,20 @@ void pace_count(struct pace *p, int64_t now_ms)
     const int64_t earned_ms = (int64_t)(p->bytes * 1000 / LIMIT_BODY_BYTES_PER_S);
     const int64_t behind_ms = MAX(p->behind_ms + passed_ms - earned_ms, 0);
 
-    *p = (struct pace){.at_ms = now_ms, .behind_ms = MIN(behind_ms, LIMIT_BODY_MS)};
+    *p = (struct pace){.at_ms = now_ms,
+                       .behind_ms = MIN(behind_ms, LIMIT_BODY_MS),
+                       .silent_ms = p->bytes ? 0 : p->silent_ms + passed_ms};
 }
 
 bool pace_is_slow(const struct pace *p, struct stream *s)
 {
+    const bool is_late = s->in_head.framing == HTTP_BODY_LENGTH
+                             ? p->behind_ms == LIMIT_BODY_MS
+                             : p->silent_ms >= LIMIT_BODY_MS && !s->out_head_sent;
+
     if (s->in.n > 0 || (s->in_head.expect_continue && !s->out_continued && s->in_body_bytes == 0))
         s->held_up_ms = p->at_ms;
-    return p->behind_ms == LIMIT_BODY_MS &&
-           p->at_ms >= MAX(s->started_ms, s->held_up_ms) + LIMIT_BODY_MS;
+    return is_late && p->at_ms >= MAX(s->started_ms, s->held_up_ms) + LIMIT_BODY_MS;
 }
 
 /* ---- after the connection ---- */
