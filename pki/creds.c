@@ -224,7 +224,7 @@ struct str creds_unread_roots(const struct creds *c)
     return str_from(c->unread_roots);
 }
 
-enum fit { FIT_NONE, FIT_WILDCARD, FIT_EXACT };
+enum fit { FIT_NONE, FIT_WILDCARD, FIT_EXACT, FITS };
 
 static enum fit fit_of(const struct cert_chain *chain, struct str server_name)
 {
@@ -238,18 +238,18 @@ static enum fit fit_of(const struct cert_chain *chain, struct str server_name)
     return server_name.n > 0 && cert_is_for_host(chain, server_name) ? FIT_WILDCARD : FIT_NONE;
 }
 
-uint64_t creds_hidden(const struct creds *c, struct str server_name)
+uint64_t creds_hidden(const struct creds *c, struct str server_name, int64_t wall_ms)
 {
-    enum fit best = FIT_NONE;
     uint64_t offered = 0;
-    unsigned kinds = 0;
+    unsigned best = 0, kinds = 0;
 
     if (!c->shown[1].chain)
         return 0;
     for (size_t i = 0; i < CREDS_SHOWN_MAX && c->shown[i].chain; i++) {
         const struct x509 *leaf = cert_at(c->shown[i].chain, 0);
         const unsigned kind = leaf ? 1u << leaf->public.kind : 0;
-        const enum fit fit = fit_of(c->shown[i].chain, server_name);
+        const unsigned fit = fit_of(c->shown[i].chain, server_name) +
+                             (leaf && leaf->not_after_ms >= wall_ms ? FITS : 0);
 
         if (fit > best) {
             best = fit;

@@ -52,8 +52,8 @@ struct str creds_unread_roots(const struct creds *c);
 
 /* Return a bit for each certificate that a client with this server name, which may be empty, is not
  * offered. It is offered the first of each kind of key among those that have the name itself, or
- * else among those with a wildcard for it, or else among all. */
-uint64_t creds_hidden(const struct creds *c, struct str server_name);
+ * else among those with a wildcard for it, or else among all. Expired ones count only if all are. */
+uint64_t creds_hidden(const struct creds *c, struct str server_name, int64_t wall_ms);
 
 /* For proxy/wire/tls_context.c: the parts, owned by the creds; NULL where a text was empty. */
 struct cert_chain *creds_chain(const struct creds *c, size_t i); /* i < CREDS_SHOWN_MAX */

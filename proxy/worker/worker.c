@@ -308,7 +308,7 @@ static struct tls_context *choose_gateway_context(struct worker *w, struct worke
                                                   const struct listener *chain,
                                                   struct str server_name)
 {
-    const uint64_t hidden = creds_hidden(id->creds, server_name);
+    const uint64_t hidden = creds_hidden(id->creds, server_name, loop_wall_ms(w->loop));
     struct tls_context *context;
     struct buf key;
 

@@ -67,10 +67,10 @@ static struct cert_values local_values(const struct extension_run *r, enum cert_
     const struct worker_identity *id = worker_identity(
         extension_worker(r),
         l->tls && l->tls->client != TLS_CLIENT_MESH ? l->tls->material.creds : l->identity);
+    const uint64_t hidden =
+        id ? creds_hidden(id->creds, s->client->sni, loop_wall_ms(extension_worker(r)->loop)) : 0;
     const struct cert_chain *chain =
-        id ? creds_chain(id->creds,
-                         (size_t)__builtin_ctzll(~creds_hidden(id->creds, s->client->sni)))
-           : NULL;
+        id ? creds_chain(id->creds, (size_t)__builtin_ctzll(~hidden)) : NULL;
 
     return chain ? cert_field_values(chain, field, s->arena) : (struct cert_values){0};
 }

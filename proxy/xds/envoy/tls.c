@@ -7,6 +7,7 @@
 #include "pki/cert.h"
 #include "pki/holder.h"
 #include "pki/key.h"
+#include "pki/x509.h"
 #include "proxy/xds/envoy/parts.h"
 
 #include <stdlib.h>
@@ -292,6 +293,42 @@ static void add_certificate(struct translator *t, struct msg common, struct str 
     }
 }
 
+/* A certificate in a file is not known here. */
+static bool has_expired(struct translator *t, const struct tls_text *text)
+{
+    struct err ignored; /* a Credential was checked when it was applied */
+    struct cert_chain *chain = text->pem.n ? cert_parse_chain(text->pem, &ignored) : NULL;
+    const struct x509 *leaf = chain ? cert_at(chain, 0) : NULL;
+    const int64_t end_ms = leaf ? leaf->not_after_ms : INT64_MAX;
+
+    cert_free(chain);
+    return end_ms < t->in->now_ms;
+}
+
+static const struct tls_text *pair_at(const struct tls_material *m, size_t i)
+{
+    return i < 2 ? &m->texts[i ? TLS_TEXT_CERT_2 : TLS_TEXT_CERT] : &m->further[2 * (i - 2)];
+}
+
+/* Envoy would choose an expired certificate. Its secret gets the first valid one instead, which
+ * changes no listener. */
+static void add_certificates(struct translator *t, struct msg common, struct str user,
+                             const struct tls_material *m)
+{
+    const size_t count = is_given(pair_at(m, 1)) ? 2 + m->further_count / 2 : 1;
+    size_t valid = 0;
+
+    while (count > 1 && valid < count && has_expired(t, pair_at(m, valid)))
+        valid++;
+    for (size_t i = 0; i < count; i++) {
+        const bool is_replaced = valid < count && i != valid && has_expired(t, pair_at(m, i));
+
+        add_certificate(t, common, user,
+                        i ? arena_printf(&t->arena, "certificate-%zu", i + 1).p : "certificate",
+                        pair_at(m, is_replaced ? valid : i));
+    }
+}
+
 static uint64_t digest_of(const struct tls_text *text, uint64_t seed)
 {
     return xxh64(text->pem.n ? text->pem : text->file, seed);
@@ -399,11 +436,7 @@ void envoy_server_tls(struct translator *t, struct msg socket, const struct list
         return;
     }
     add_parameters(common, end->min_version, end->max_version, end->ciphers, end->curves);
-    add_certificate(t, common, l->name, "certificate", &end->material.texts[TLS_TEXT_CERT]);
-    add_certificate(t, common, l->name, "certificate-2", &end->material.texts[TLS_TEXT_CERT_2]);
-    for (size_t i = 0; i < end->material.further_count; i += 2)
-        add_certificate(t, common, l->name, arena_printf(&t->arena, "certificate-%zu", i / 2 + 3).p,
-                        &end->material.further[i]);
+    add_certificates(t, common, l->name, &end->material);
     if (end->client == TLS_CLIENT_NONE) {
         keep_tickets(t, m, &end->material);
         return;
