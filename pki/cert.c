@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/base/addr.h"
+#include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/pem.h"
 #include "pki/cert_path.h"
@@ -343,6 +344,35 @@ void cert_format_dns_names(const struct cert_chain *c, struct buf *out)
         buf_printf(out, "%s%.*s", separator, STR_ARG(name));
         separator = ",";
     }
+}
+
+static void format_common_names(const struct cert_chain *c, struct buf *out)
+{
+    struct x509_attributes rest = x509_attributes(c->certs[0].subject);
+    struct x509_attribute a;
+
+    while (x509_next_attribute(&rest, &a)) {
+        if (str_eq(a.oid, STR(OID_COMMON_NAME)))
+            buf_printf(out, "%s%.*s", out->n ? "," : "", STR_ARG(a.value));
+    }
+}
+
+struct str cert_hosts(struct str pem, struct arena *a)
+{
+    struct err ignored; /* it has no names */
+    struct cert_chain *c = cert_parse_chain(pem, &ignored);
+    struct str hosts;
+    struct buf text;
+
+    buf_init(&text, pem.n + 1);
+    if (c)
+        cert_format_dns_names(c, &text);
+    if (c && text.n == 0)
+        format_common_names(c, &text);
+    hosts = arena_lower(a, arena_str(a, buf_str(&text)));
+    buf_done(&text);
+    cert_free(c);
+    return hosts;
 }
 
 void cert_format_subject(const struct cert_chain *c, struct buf *out)

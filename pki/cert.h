@@ -17,6 +17,7 @@
 #include "pki/holder.h"
 #include "pki/key.h"
 
+struct arena;
 struct cert_chain;
 struct x509;
 
@@ -82,6 +83,9 @@ struct str cert_forwarded_chain(struct str forwarded);
 /* Has the first of `c` every subject alternative name of the first of `other`? */
 bool cert_has_names_of(const struct cert_chain *c, const struct cert_chain *other);
 void cert_format_dns_names(const struct cert_chain *c, struct buf *out); /* of the first, with commas */
+/* The server names for which a proxy may choose a certificate, in lower case and with commas: its
+ * DNS names, or else its common names. Empty if it cannot be read. */
+struct str cert_hosts(struct str pem, struct arena *a);
 void cert_format_issuer(const struct cert_chain *c, struct buf *out); /* of the first, as in RFC 2253 */
 
 /* The chain's first certificate leads over the others to one of the roots, every one of them is

@@ -36,7 +36,8 @@ static void check_strict(struct world *w, const struct check *c, const struct gw
     destination_rules_check_strict(w, c, &(struct object){.meta = *c->m, .spec = &rule});
     if (c->f->last != last)
         c->f->last->hint = STR("the mesh encrypts these calls: delete the policy, and give the "
-                               "service's port the protocol https");
+                               "service's port the protocol https; for an Envoy gateway, make the "
+                               "port PERMISSIVE instead");
 }
 
 static void check_service(struct world *w, const struct check *c, const struct object *o,

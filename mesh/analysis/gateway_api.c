@@ -114,6 +114,10 @@ static void check_credentials(struct world *w, const struct check *c, const stru
     if (lacks_own_authorities && first)
         warn_of_credential(c, first, "the authorities of clients",
                            "--cert FILE --key FILE --ca FILE");
+    else if (lacks_own_authorities && verdict_certificate_count(l) > 0)
+        WARN_AS(c, FIND_NO_CREDENTIAL, l->node,
+                "a lent Credential gives no authorities of clients, so the listener is left out")
+            ->hint = STR("name a Credential of the Gateway's namespace in spec.tls.frontend");
     if (authorities && !gateways_has_authorities(w, c->m->ns, authorities->name))
         warn_of_credential(c, authorities, "the authorities of clients", "--ca FILE");
 }
@@ -312,6 +316,12 @@ void gateway_api_check_route(struct world *w, const struct check *c, const struc
         fail_size(c, s, &w->scratch);
     if (s->rival)
         warn_of_rival(w, c, s);
+    if (s->bypassed)
+        WARN_AS(
+            c, FIND_ROUTE_CONFLICT, NULL,
+            "its requests are served in plaintext too, in place of the redirect to HTTPS of %.*s",
+            STR_ARG(object_label(&w->scratch, &s->bypassed->object->meta)))
+            ->hint = STR("name the listeners that you mean by sectionName in parentRefs");
     for (size_t i = 0; i < r->parents_count; i++) {
         if (!gwapi_parent_is_service(&r->parents[i]))
             warn_of_verdict(&review, &r->parents[i]);

@@ -9,17 +9,21 @@
 #define ENVELOPE_BYTES 2048u /* of a VirtualService without its rules */
 #define MATCH_BYTES    128u  /* that a port adds to each rule */
 
-static struct host *host_for(struct deriving *x, struct host wanted)
+static struct host *find_host(struct deriving *x, struct host wanted)
 {
-    struct host *h;
-
     key_begin(x, "");
     key_number(x, (int64_t)(intptr_t)wanted.gateway);
     key_number(x, (int64_t)wanted.listener);
     key_text(x, wanted.ns);
     key_text(x, wanted.name);
     key_text(x, wanted.export_to);
-    h = map_get(&x->hosts, buf_str(&x->key));
+    return map_get(&x->hosts, buf_str(&x->key));
+}
+
+static struct host *host_for(struct deriving *x, struct host wanted)
+{
+    struct host *h = find_host(x, wanted);
+
     if (!h) {
         h = arena_copy(&x->d->arena, &wanted, sizeof(wanted));
         map_put(&x->hosts, buf_str(&x->key), h);
@@ -45,6 +49,18 @@ static const struct member *find_rival(const struct host *h, const struct member
     return NULL;
 }
 
+/* Return the first rule that redirects all paths to HTTPS, or NULL. */
+static const struct http_rule *find_redirect(const struct host *h, const struct decoded *rules)
+{
+    const struct virtual_service *vs = rules->object->spec;
+
+    for (size_t i = 0; i < vs->http_count; i++) {
+        if (rules->ranks[i].path == PATH_IS_ANY && output_is_https_redirect(h, &vs->http[i]))
+            return &vs->http[i];
+    }
+    return NULL;
+}
+
 static void add_member(struct deriving *x, struct host *h, struct member new)
 {
     const struct virtual_service *rules = new.rules->object->spec;
@@ -58,7 +74,8 @@ static void add_member(struct deriving *x, struct host *h, struct member new)
         return;
     }
     if (h->bytes + bytes > LIMIT_OBJECT_BYTES - ENVELOPE_BYTES) {
-        new.route->full_host = h->name;
+        if (!new.fallback)
+            new.route->full_host = h->name;
         return;
     }
     m = arena_copy(&x->d->arena, &new, sizeof(new));
@@ -66,6 +83,10 @@ static void add_member(struct deriving *x, struct host *h, struct member new)
     h->last = m;
     h->member_count++;
     h->bytes += bytes;
+    if (!h->redirect.fallback && !new.fallback && str_eq(new.route->object->meta.ns, h->ns)) {
+        h->redirect = new;
+        h->redirect.fallback = find_redirect(h, new.rules);
+    }
 }
 
 /* ---- listeners ---- */
@@ -135,14 +156,65 @@ static void attach_to_listener(struct deriving *x, const struct source *gateway,
 
     state->route_count += !state->attachments || state->attachments->route != m.route;
     for (size_t i = 0; listener_next_host(l, m.route->object, &i, &host);) {
-        const struct attachment t = {m.route, host, state->attachments};
+        const struct attachment t = {m.route, host,
+                                     state->problem.n == 0 && !has_sibling(gateway, l, host, false),
+                                     state->attachments};
 
         if (is_attached(state, m.route, host))
             continue;
         state->attachments = arena_copy(&x->d->arena, &t, sizeof(t));
-        if (state->problem.n == 0 && !has_sibling(gateway, l, host, false))
+        if (t.is_served)
             add_member(x, host_for(x, listener_host_named(gateway, index, host)), m);
     }
+}
+
+/* Return the redirect of the nearest wildcard of the listener that has one, or NULL. */
+static const struct member *find_wider_redirect(struct deriving *x, const struct host *h)
+{
+    struct str rest = h->name, label;
+
+    while (rest.n > 0) {
+        const struct host *wider;
+
+        if (!str_cut(&rest, '.', &label))
+            rest = STR("");
+        wider = find_host(x, listener_host_named(h->gateway, h->listener,
+                                                 arena_printf(&x->d->arena, "*%s%.*s",
+                                                              rest.n ? "." : "", STR_ARG(rest))));
+        if (wider && wider->redirect.fallback && wider != h)
+            return &wider->redirect;
+    }
+    return NULL;
+}
+
+/* A host with routes of its own does not fall back to those of a wildcard, except for the redirect
+ * to HTTPS of the Gateway's namespace. */
+static void add_fallback(struct deriving *x, struct host *h)
+{
+    const struct gwapi_listener *l = listener_at(h->gateway, h->listener);
+    const struct member *redirect =
+        l && l->protocol == GWAPI_HTTP && h->first && !h->redirect.fallback
+            ? find_wider_redirect(x, h)
+            : NULL;
+    bool takes_all = false;
+
+    if (!redirect)
+        return;
+    for (const struct member *m = h->first; m; m = m->next) {
+        const struct virtual_service *vs = m->rules->object->spec;
+
+        for (size_t i = 0; i < vs->http_count; i++) {
+            const struct http_rule_match *match = vs->http[i].match;
+
+            if (!m->names_listener && !vs->http[i].redirect)
+                m->route->bypassed = redirect->route;
+            takes_all |= m->rules->ranks[i].path == PATH_IS_ANY &&
+                         match->method.kind == MATCH_ANY &&
+                         match->headers_count + match->query_params_count == 0;
+        }
+    }
+    if (!takes_all)
+        add_member(x, h, *redirect);
 }
 
 /* ---- routes ---- */
@@ -188,7 +260,8 @@ static void attach(struct deriving *x, struct source *source, const struct gwapi
     const struct source *gateway = parent_gateway(x->d, route, p);
     const struct member m = {.route = source,
                              .rules = translate_route(x, route, in_mesh),
-                             .port = in_mesh ? p->port : 0};
+                             .port = in_mesh ? p->port : 0,
+                             .names_listener = p->section_name.n > 0 || p->port};
     const struct gwapi_listener *l;
 
     if (!m.rules->object) {
@@ -234,6 +307,8 @@ void hosts_collect(struct deriving *x)
         for (size_t k = 0; route && !d->sources[i]->is_left_out && k < route->parents_count; k++)
             attach(x, d->sources[i], &route->parents[k]);
     }
-    for (size_t i = 0; (e = map_each(&x->hosts, &i));)
+    for (size_t i = 0; (e = map_each(&x->hosts, &i));) {
+        add_fallback(x, e->value);
         add_documents(x, e->value);
+    }
 }

@@ -134,6 +134,7 @@ static int compare_ranked(const void *x, const void *y)
     const struct ranked *a = x, *b = y;
     const struct http_rule_match *p = a->rule->match, *q = b->rule->match;
     const int orders[] = {
+        more_first(!a->member->fallback, !b->member->fallback),
         -more_first(a->rank->path, b->rank->path),
         more_first(a->rank->path_bytes, b->rank->path_bytes),
         more_first(p->method.kind != MATCH_ANY, q->method.kind != MATCH_ANY),
@@ -148,14 +149,43 @@ static int compare_ranked(const void *x, const void *y)
     return orders[i];
 }
 
-static struct http_rule rule_for_member(struct arena *a, const struct ranked *r)
+bool output_is_https_redirect(const struct host *h, const struct http_rule *rule)
 {
+    const struct http_redirect *to = rule->redirect;
+
+    return to && str_eq(to->scheme, STR("https")) && to->uri.n + to->prefix_rewrite.n == 0 &&
+           (to->authority.n == 0 || str_eq_nocase(to->authority, h->name));
+}
+
+/* What came to a trusted proxy by HTTPS would come back in the same way, without end. */
+static void require_plaintext(struct arena *a, struct http_rule_match *m)
+{
+    const struct named_match plain = {STR("x-forwarded-proto"),
+                                      {.kind = MATCH_EXACT, .text = STR("http")}};
+    struct named_match *headers = ARENA_ARRAY(a, m->headers_count + 1, struct named_match);
+
+    for (size_t i = 0; i < m->headers_count; i++) {
+        if (str_eq(m->headers[i].key, plain.key))
+            return;
+        headers[i] = m->headers[i];
+    }
+    headers[m->headers_count++] = plain;
+    m->headers = headers;
+}
+
+static struct http_rule rule_for_member(struct arena *a, const struct host *h,
+                                        const struct ranked *r)
+{
+    const struct gwapi_listener *l = listener_at(h->gateway, h->listener);
+    const bool may_loop = l && l->protocol == GWAPI_HTTP && output_is_https_redirect(h, r->rule);
     struct http_rule rule = *r->rule;
 
-    if (r->member->port == 0)
+    if (r->member->port == 0 && !may_loop)
         return rule;
     rule.match = arena_copy(a, rule.match, sizeof(*rule.match));
     rule.match->port = r->member->port;
+    if (may_loop)
+        require_plaintext(a, rule.match);
     return rule;
 }
 
@@ -172,15 +202,17 @@ static void merge_http(struct decoded *c, const struct host *h, struct arena *sc
     for (const struct member *m = h->first; m; m = m->next, index++) {
         const struct virtual_service *own = m->rules->object->spec;
 
-        for (size_t i = 0; i < own->http_count; i++, count++)
+        for (size_t i = 0; i < own->http_count; i++) {
             all[count] = (struct ranked){m, &own->http[i], &m->rules->ranks[i], index, count};
+            count += !m->fallback || m->fallback == &own->http[i];
+        }
     }
     qsort(all, count, sizeof(*all), compare_ranked);
     vs->http = count ? ARENA_ARRAY(&c->arena, count, struct http_rule) : NULL;
     vs->http_count = c->origin_counts[DERIVED_HTTP] = count;
     c->origins[DERIVED_HTTP] = ARENA_ARRAY(&c->arena, count + 1, struct rule_origin);
     for (size_t i = 0; i < count; i++) {
-        vs->http[i] = rule_for_member(&c->arena, &all[i]);
+        vs->http[i] = rule_for_member(&c->arena, h, &all[i]);
         c->origins[DERIVED_HTTP][i] = (struct rule_origin){all[i].member_index, all[i].rank->rule};
     }
 }
@@ -283,6 +315,7 @@ struct decoded *output_virtual_service(struct deriving *x, const struct host *h)
         key_text(x, (struct str){(const char *)m->rules->digest, HASH_BYTES});
         key_number(x, list_of(h, m));
         key_number(x, m->port);
+        key_number(x, m->fallback != NULL);
     }
     c = decoded_find(x);
     if (c)

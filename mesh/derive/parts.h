@@ -11,6 +11,7 @@
 
 struct backend_tls_flaw;
 struct credential;
+struct http_rule;
 
 /* A route or document that was decoded, and is shared between derivations. */
 struct decoded {
@@ -48,7 +49,10 @@ struct rule_origin {
 struct member {
     struct source *route;
     struct decoded *rules;
-    uint32_t port; /* of a Service; 0: all */
+    uint32_t port;       /* of a Service; 0: all */
+    bool names_listener; /* by sectionName or port */
+    /* Of a wider host's route: the only rule that counts here, after all others. Else NULL. */
+    const struct http_rule *fallback;
     struct member *next;
 };
 
@@ -61,6 +65,7 @@ struct host {
     struct str export_to;        /* in the mesh: the callers' namespaces, with blanks; empty: all */
     struct member *first, *last; /* oldest first */
     size_t member_count, bytes;
+    struct member redirect; /* of the Gateway's namespace, if `fallback` is set: to HTTPS */
 };
 
 struct backend_target {
@@ -201,6 +206,8 @@ struct str actions_escape(struct arena *a, struct str text, const char *special,
 #define REGEX_SPECIAL "\\.+*?()|[]{}^$"
 /* Without the slashes at its end. */
 struct str actions_stem(struct str path);
-/* output.c: the Gateway and the VirtualService of a host. */
+/* output.c: does the rule redirect to HTTPS, with the same host and path? */
+bool output_is_https_redirect(const struct host *h, const struct http_rule *rule);
+/* The Gateway and the VirtualService of a host. */
 struct decoded *output_gateway(struct deriving *x, const struct host *h);
 struct decoded *output_virtual_service(struct deriving *x, const struct host *h);

@@ -401,6 +401,42 @@ static bool find_among_waiting(const struct derivation *d, const struct object *
     return false;
 }
 
+static bool is_reserved(const struct gwapi_listener *l)
+{
+    const struct gwapi_selector *s = selector_of(l);
+
+    return l->hostname.n > 0 && (!str_has(l->hostname, '*') ||
+                                 (s && gwapi_selector_uses(s, STR(GWAPI_NAMESPACE_LABEL))));
+}
+
+/* A listener for one host, or for named namespaces, holds its hosts against the routes of wider
+ * listeners, unless one that is as specific admits the team. */
+static bool find_reserved(const struct derivation *stored, const struct claim *x,
+                          struct sharing_conflict *out)
+{
+    for (size_t i = 0; listener_next_host(x->wanted, x->route, &i, &out->host);) {
+        struct str open = listener_host(x->wanted), closed = open;
+        const struct gwapi_listener *l;
+
+        for (size_t k = 0; (l = listener_at(x->gateway, k)); k++) {
+            const struct str host = listener_host(l);
+
+            if (!match_host_covers(host, out->host))
+                continue;
+            if (listener_admits(stored, x->gateway->object, l, x->route->meta.ns))
+                open = match_host_covers(open, host) ? host : open;
+            else if (is_reserved(l) && match_host_covers(closed, host))
+                closed = host;
+        }
+        if (!match_host_covers(closed, open) && !own_cover(x, out->host)) {
+            out->reason = SHARING_HOST;
+            out->holder = x->gateway->object;
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A listener that does not admit the namespace counts too, since it may do so later. */
 static bool find_at_gateway(const struct derivation *stored, const struct object *route,
                             struct sharing_editor *editor, struct sharing_conflict *out)
@@ -416,7 +452,8 @@ static bool find_at_gateway(const struct derivation *stored, const struct object
             listener_verdict(stored, x.gateway->object, x.wanted, route, p);
 
         x.only = v == PARENT_WRONG_NAMESPACE ? NULL : x.wanted;
-        if (v >= PARENT_WRONG_NAMESPACE && find_at_listener(&x, out))
+        if (v >= PARENT_WRONG_NAMESPACE &&
+            (find_at_listener(&x, out) || find_reserved(stored, &x, out)))
             return true;
     }
     return false;
@@ -441,6 +478,71 @@ bool sharing_find_conflict(const struct derivation *stored, const struct object 
     }
     return false;
 }
+
+/* ---- certificates ---- */
+
+static bool names_credential(const struct source *gateway, const struct gwapi_listener *l,
+                             const struct object_meta *credential)
+{
+    for (size_t i = 0; i < verdict_certificate_count(l); i++) {
+        const struct gwapi_ref *ref = &l->tls->certificates[i];
+
+        if (str_eq(ref->name, credential->name) &&
+            str_eq(verdict_namespace(gateway->object, ref->ns), credential->ns))
+            return true;
+    }
+    return false;
+}
+
+/* The most specific route that covers the name holds it. A wildcard also has the hosts within it.
+ * Too many comparisons count as a conflict. */
+static bool is_name_foreign(const struct listener_state *state, struct str name,
+                            struct sharing_editor *editor)
+{
+    const struct attachment *holder = NULL;
+    bool is_held = false;
+
+    for (const struct attachment *t = state->attachments; t; t = t->next) {
+        const bool is_own = namespace_list_has(editor->namespaces, t->route->object->meta.ns);
+
+        if (++editor->comparisons > REQUEST_COMPARISONS_MAX)
+            return true;
+        if (!t->is_served)
+            continue;
+        if (!match_host_covers(t->host, name)) {
+            if (!is_own && match_host_covers(name, t->host))
+                return true;
+        } else if (!holder || match_host_covers(holder->host, t->host)) {
+            is_held = !is_own || (is_held && holder && str_eq(holder->host, t->host));
+            holder = t;
+        }
+    }
+    return is_held;
+}
+
+const struct object *sharing_find_borrower(const struct derivation *stored,
+                                           const struct object_meta *credential,
+                                           const struct str *names, size_t count,
+                                           struct sharing_editor *editor, struct str *name)
+{
+    const struct gwapi_listener *l;
+    const struct source *s;
+
+    for (size_t i = 0; count > 0 && (s = derivation_source_at(stored, i)); i++) {
+        if (!is_gateway(s) || namespace_list_has(editor->namespaces, s->object->meta.ns))
+            continue;
+        for (size_t k = 0; (l = listener_at(s, k)); k++) {
+            for (size_t n = names_credential(s, l, credential) ? 0 : count; n < count; n++) {
+                *name = names[n];
+                if (is_name_foreign(&s->listeners[k], *name, editor))
+                    return s->object;
+            }
+        }
+    }
+    return NULL;
+}
+
+/* ---- changes of Gateways ---- */
 
 /* Did the listener of that name take the route, with the same hosts? */
 static bool was_attached(const struct derivation *before, const struct gwapi_listener *l,

@@ -31,7 +31,7 @@ enum sharing_reason {
 struct sharing_conflict {
     enum sharing_reason reason;
     size_t parent;               /* index in `parentRefs` */
-    const struct object *holder; /* the route of another namespace, or NULL */
+    const struct object *holder; /* the route or Gateway of another namespace, or NULL */
     struct str host;             /* "*" for a TCP listener */
     /* Of SHARING_REQUESTS */
     enum request_verdict verdict;
@@ -49,6 +49,14 @@ bool sharing_find_conflict(const struct derivation *stored, const struct object 
 bool sharing_exceeds_given(const struct derivation *stored, const struct object *route,
                            struct sharing_editor *editor, enum sharing_reason reason,
                            struct sharing_conflict *out);
+
+/* Could a Gateway of another namespace show the editor's Credential for a host of another
+ * namespace, if its certificate had these names? A missing ReferenceGrant does not count, since the
+ * editor can add one. Returns that Gateway and sets `name`, or returns NULL. */
+const struct object *sharing_find_borrower(const struct derivation *stored,
+                                           const struct object_meta *credential,
+                                           const struct str *names, size_t count,
+                                           struct sharing_editor *editor, struct str *name);
 
 /* Does a change admit a stored route to a host that a third namespace serves? Such a route may have
  * passed the check above while it had no effect, or before a listener narrowed its wildcard. */

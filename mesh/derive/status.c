@@ -3,6 +3,7 @@
 #include "mesh/derive/backend_tls.h"
 #include "mesh/derive/nodes.h"
 #include "mesh/derive/parts.h"
+#include "mesh/derive/references.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/gateway.h"
 
@@ -29,6 +30,12 @@ static struct flaw incomplete(const char *reason, struct str message)
     return (struct flaw){reason, message, DERIVE_INCOMPLETE};
 }
 
+static void note_fault(const struct reporting *r, enum derive_grade grade, struct str message)
+{
+    if (grade > r->worst->grade)
+        *r->worst = (struct derive_fault){grade, message};
+}
+
 static void add_condition(const struct reporting *r, struct node *list, const char *type,
                           struct flaw flaw)
 {
@@ -38,8 +45,8 @@ static void add_condition(const struct reporting *r, struct node *list, const ch
     derived_text(r->a, c, "status", flaw.reason ? STR("False") : STR("True"));
     derived_text(r->a, c, "reason", str_from(flaw.reason ? flaw.reason : type));
     derived_text(r->a, c, "message", flaw.reason ? flaw.message : STR(""));
-    if (flaw.reason && flaw.grade > r->worst->grade)
-        *r->worst = (struct derive_fault){flaw.grade, flaw.message};
+    if (flaw.reason)
+        note_fault(r, flaw.grade, flaw.message);
 }
 
 /* ---- TLS to backends ---- */
@@ -52,6 +59,25 @@ static struct flaw backend_flaw(const struct reporting *r, const struct backend_
         v->flaw.reason,
         arena_printf(r->a, "%.*s; %.*s", STR_ARG(v->flaw.message), STR_ARG(v->flaw.remedy)),
         v->fails && is_used ? DERIVE_FAILING : DERIVE_INCOMPLETE};
+}
+
+static struct flaw strict_flaw(const struct reporting *r)
+{
+    const struct gwapi_tls_policy *p = r->source->object->spec;
+
+    for (const struct gwapi_parent *t = p->targets; t < p->targets + p->targets_count; t++) {
+        const struct str *hosts = NULL;
+
+        if (references_hosts(r->d, r->source->object, t, r->a, &hosts) > 0 &&
+            r->facts->is_strict(r->facts->arg, hosts[0], t->section_name))
+            return (struct flaw){"MutualTLSRequired",
+                                 arena_printf(r->a,
+                                              "%.*s requires the mesh's mutual TLS; delete the "
+                                              "policy, or make that port PERMISSIVE",
+                                              STR_ARG(hosts[0])),
+                                 DERIVE_FAILING};
+    }
+    return (struct flaw){0};
 }
 
 static void add_policy(const struct reporting *r, struct node *list)
@@ -67,6 +93,8 @@ static void add_policy(const struct reporting *r, struct node *list)
                                  arena_printf(r->a, "the older policy %.*s has the same target",
                                               STR_ARG(v.rival->meta.name)),
                                  DERIVE_WELL};
+    else if (!v.fails)
+        accepted = strict_flaw(r);
     for (size_t i = 0; i < MIN(gateways.count, ANCESTORS_SHOWN); i++) {
         const struct object_meta *m = &((const struct source *)gateways.items[i])->object->meta;
         struct node *to = derived_map(r->a, list, NULL),
@@ -84,7 +112,9 @@ static void add_policy(const struct reporting *r, struct node *list)
 
 /* ---- Gateways ---- */
 
-static struct flaw certificate_flaw(const struct reporting *r, const struct gwapi_ref *ref)
+/* Add the hosts of a certificate that can be used to the set `hosts`. */
+static struct flaw certificate_flaw(const struct reporting *r, const struct gwapi_ref *ref,
+                                    struct map *hosts, bool *is_ordered)
 {
     const struct str ns = verdict_namespace(r->source->object, ref->ns);
     const struct credential *c;
@@ -94,8 +124,14 @@ static struct flaw certificate_flaw(const struct reporting *r, const struct gwap
                           arena_printf(r->a, "no ReferenceGrant permits the Credential %.*s/%.*s",
                                        STR_ARG(ns), STR_ARG(ref->name)));
     c = r->facts->credential(r->facts->arg, ns, ref->name);
-    if (c && c->certificate.n > 0)
+    if (c && c->certificate.n > 0) {
+        struct str rest = r->facts->certificate_hosts(c->certificate, r->a), host;
+
+        while (str_next(&rest, ',', &host))
+            map_put(hosts, host, hosts);
         return (struct flaw){0};
+    }
+    *is_ordered |= c && c->acme;
     return incomplete("InvalidCertificateRef",
                       arena_printf(r->a, "there is no Credential %.*s/%.*s with a certificate",
                                    STR_ARG(ns), STR_ARG(ref->name)));
@@ -121,6 +157,33 @@ static struct flaw authorities_flaw(const struct reporting *r, const struct gwap
                                    STR_ARG(ns), STR_ARG(ref->name)));
 }
 
+/* Return a host of the listener's routes that is not in the set, or nothing. */
+static struct str find_uncovered(const struct reporting *r, size_t index, const struct map *hosts)
+{
+    for (const struct attachment *t = r->source->listeners[index].attachments; t; t = t->next) {
+        struct str parent = t->host, label;
+
+        if (t->is_served && !str_has(t->host, '*') && !map_get(hosts, t->host) &&
+            !(str_cut(&parent, '.', &label) &&
+              map_get(hosts, arena_printf(r->a, "*.%.*s", STR_ARG(parent)))))
+            return t->host;
+    }
+    return STR_NONE;
+}
+
+/* If no certificate is missing, a proxy in front may have the right one, so that is no failure. */
+static void check_coverage(const struct reporting *r, size_t index, const struct map *hosts,
+                           struct flaw missing)
+{
+    const struct str host = find_uncovered(r, index, hosts);
+
+    if (host.n > 0)
+        note_fault(r, missing.reason ? DERIVE_FAILING : DERIVE_INCOMPLETE,
+                   arena_printf(r->a, "the listener %.*s has no certificate for %.*s%s%.*s",
+                                STR_ARG(listener_at(r->source, index)->name), STR_ARG(host),
+                                missing.reason ? ": " : "", STR_ARG(missing.message)));
+}
+
 struct listener_flaws {
     struct flaw accepted, programmed, resolved;
 };
@@ -133,20 +196,30 @@ static struct listener_flaws flaws_of_documents(const struct reporting *r, size_
     const struct str problem = r->source->listeners[index].problem;
     struct listener_flaws f = {.resolved = authorities_flaw(r, l)};
     bool has_certificate = verdict_certificate_count(l) == 0;
+    bool is_ordered = false; /* by ACME, which reports its own failures */
+    struct flaw missing = {.message = STR("")};
+    struct map hosts = {0};
 
     if (problem.n)
         f.accepted = incomplete("UnsupportedValue", problem);
     else if (f.resolved.reason)
         f.accepted = incomplete("NoValidCACertificate", f.resolved.message);
     for (size_t i = 0; i < verdict_certificate_count(l); i++) {
-        const struct flaw flaw = certificate_flaw(r, &l->tls->certificates[i]);
+        const struct flaw flaw = certificate_flaw(r, &l->tls->certificates[i], &hosts, &is_ordered);
 
         has_certificate |= !flaw.reason;
-        f.resolved = f.resolved.reason ? f.resolved : flaw;
+        if (flaw.reason && !missing.reason)
+            missing = flaw;
     }
+    if (has_certificate && verdict_certificate_count(l) > 0 && !is_ordered)
+        check_coverage(r, index, &hosts, missing);
+    map_done(&hosts);
+    f.resolved = f.resolved.reason ? f.resolved : missing;
     if (f.accepted.reason || !has_certificate)
         f.programmed =
             incomplete("Invalid", f.accepted.reason ? f.accepted.message : f.resolved.message);
+    if (r->source->listeners[index].route_count > 0 && !is_ordered)
+        f.programmed.grade = DERIVE_FAILING;
     if (!f.resolved.reason && verdict_unsuitable_kind(l))
         f.resolved =
             (struct flaw){.reason = "InvalidRouteKinds",
@@ -322,7 +395,7 @@ static struct flaw parent_flaw(const struct reporting *r, const struct gwapi_par
 struct resolving {
     const struct reporting *r;
     bool in_mesh;
-    struct flaw first;
+    struct flaw worst;
 };
 
 static void resolve_backend(void *arg, const struct gwapi_backend *b)
@@ -331,14 +404,17 @@ static void resolve_backend(void *arg, const struct gwapi_backend *b)
     const struct reporting *r = x->r;
     const struct object *route = r->source->object;
     const struct str host = verdict_backend_host(r->d, route, b, r->a);
+    struct flaw flaw;
 
-    if (x->first.reason)
-        return;
     if (!x->in_mesh && !verdict_permits(r->d, route, b))
-        x->first = incomplete("RefNotPermitted",
-                              arena_printf(r->a, "no ReferenceGrant permits %.*s", STR_ARG(host)));
+        flaw = incomplete("RefNotPermitted",
+                          arena_printf(r->a, "no ReferenceGrant permits %.*s", STR_ARG(host)));
     else
-        x->first = service_flaw(r, host, b->port);
+        flaw = service_flaw(r, host, b->port);
+    if (b->weight == 0) /* also a mirror: no response depends on it */
+        flaw.grade = DERIVE_INCOMPLETE;
+    if (flaw.reason && flaw.grade > x->worst.grade)
+        x->worst = flaw;
 }
 
 static void add_parent(const struct reporting *r, const struct gwapi_parent *p, struct node *to)
@@ -359,10 +435,10 @@ static void add_parent(const struct reporting *r, const struct gwapi_parent *p, 
     derived_text(r->a, to, "controllerName", STR(CONTROLLER_NAME));
     verdict_each_backend(r->source->object, resolve_backend, &x);
     if (accepted.reason) /* then no request fails for a backend */
-        x.first.grade = DERIVE_INCOMPLETE;
+        x.worst.grade = DERIVE_INCOMPLETE;
     conditions = derived_list(r->a, to, "conditions");
     add_condition(r, conditions, "Accepted", accepted);
-    add_condition(r, conditions, "ResolvedRefs", x.first);
+    add_condition(r, conditions, "ResolvedRefs", x.worst);
 }
 
 static struct node *report(const struct derivation *d, const struct object_meta *m,

@@ -40,6 +40,9 @@ struct derive_facts {
     /* The addresses of the connected hosts that a Gateway of Istio selects. Returns the count. */
     size_t (*addresses)(void *arg, const struct object *gateway, struct str **out);
     struct listening (*listening)(void *arg, const struct listening_port *port);
+    struct str (*certificate_hosts)(struct str pem, struct arena *a); /* with commas */
+    /* Does the service require the mesh's mutual TLS at the port of this name, or else at all? */
+    bool (*is_strict)(void *arg, struct str fqdn, struct str port_name);
 };
 
 /* Return the value of `status` for the document of that kind, namespace and name: `conditions`,

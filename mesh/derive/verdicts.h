@@ -22,6 +22,7 @@ enum parent_verdict {
 struct attachment {
     const struct source *route;
     struct str host; /* "*": any */
+    bool is_served;  /* here, and not by a more specific listener */
     const struct attachment *next;
 };
 
@@ -41,8 +42,10 @@ struct source {
     struct str problem;         /* why it cannot be translated; empty: it can */
     struct str full_host;       /* at which it is left out, because the rules would be too large */
     const struct source *rival; /* an older route that takes its connections, or NULL */
-    double excess;              /* what it repeats, see mesh/document/weight.h */
-    bool is_left_out;           /* everywhere, because the routes of the mesh repeat too much */
+    /* A redirect to HTTPS from which it takes requests, without naming the listener; or NULL. */
+    const struct source *bypassed;
+    double excess;    /* what it repeats, see mesh/document/weight.h */
+    bool is_left_out; /* everywhere, because the routes of the mesh repeat too much */
 };
 
 #define LEFT_OUT_REASON "its listeners, hostnames and matches multiply to more than agents can hold"

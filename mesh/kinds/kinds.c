@@ -265,7 +265,7 @@ const char *kind_refused(struct str name)
          "{apiVersion: \"weft/v1\", kind: \"Credential\", metadata: .metadata | {name, namespace}, "
          "spec: {certificate: $d[\"tls.crt\"], privateKey: $d[\"tls.key\"], "
          "caCertificates: $d[\"ca.crt\"]}} | del(.. | select(. == null or . == \"\"))'`"},
-        {"ConfigMap", NO_CLUSTER "; files on the hosts do this. What Istio's own has under mesh and meshNetworks is the spec of a MeshConfig and of MeshNetworks"},
+        {"ConfigMap", NO_CLUSTER "; files on the hosts do this, and for ca.crt, weft credential create NAME --ca FILE. What Istio's own has under mesh and meshNetworks is the spec of a MeshConfig and of MeshNetworks"},
         {"Ingress", NO_CLUSTER "; use a Gateway and a VirtualService"},
         {"IngressClass", NO_CLUSTER "; use a Gateway and a VirtualService"},
         {"ListenerSet", "write its listeners into the Gateway"},

@@ -18,7 +18,7 @@ static const struct table_column site_columns[] = {{"HOSTS", "hosts"},
                                                    {"CERTIFICATE", "certificate.state"},
                                                    {"ENDS", "certificate.notAfter"},
                                                    {"NEXT ORDER", "certificate.nextOrder"},
-                                                   {"PROBLEM", "certificate.problem"},
+                                                   {"PROBLEM", "problem"},
                                                    {NULL, NULL}};
 
 static void print_documents(const struct node *documents)
@@ -59,6 +59,18 @@ static void print_refused(const struct call *dry_run)
         (void)change_print_diffs(dry_run->root);
 }
 
+/* A site that answers may have a problem with its next certificate. */
+static void print_sites(const struct node *sites, struct arena *a)
+{
+    const struct node *rows = node_copy(a, node_get(sites, STR("items")));
+
+    for (struct node *n = rows->first; n; n = n->next) {
+        if (node_text(n, "problem").n == 0 && node_text(n, "certificate.problem").n > 0)
+            node_set(n, STR("problem"), node_string(a, node_text(n, "certificate.problem")));
+    }
+    table_print(sites, rows, site_columns);
+}
+
 static int list_sites(struct call *c, const struct site_spec *settings)
 {
     const struct node *sites;
@@ -78,7 +90,7 @@ static int list_sites(struct call *c, const struct site_spec *settings)
     if (output_response(c->args, &c->body))
         return EXIT_DONE;
     if (node_first(sites, "items"))
-        table_print(sites, node_get(sites, STR("items")), site_columns);
+        print_sites(sites, &c->arena);
     else
         puts("no site is published; add one with: weft publish HOST --to SERVICE");
     for (const struct node *n = node_first(sites, "items"); n; n = n->next)

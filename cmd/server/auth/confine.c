@@ -634,6 +634,9 @@ static void check_document(struct confine_review *r)
     case KIND_BACKEND_TLS_POLICY:
         review_check_backend_policy(r);
         break;
+    case KIND_CREDENTIAL:
+        review_check_certificate(r);
+        break;
     case KIND_NAMESPACE:
         review_check_namespace(r, false);
         break;
@@ -667,7 +670,6 @@ static void check_document(struct confine_review *r)
     case KIND_REQUEST_AUTHENTICATION:
         check_issuers(r);
         break;
-    case KIND_CREDENTIAL:
     case KIND_AUTHORIZATION_POLICY: /* these two apply only to the namespace's workloads */
     case KIND_RATE_LIMIT:
     case KIND_REFERENCE_GRANT: /* it gives away only what is the namespace's */

@@ -62,7 +62,8 @@ void review_check_trusted_hosts(const struct confine_review *r, const struct str
 /* ---- confine_routes.c ---- */
 
 void review_check_route(struct confine_review *r);
-void review_check_hostnames(const struct confine_review *r); /* a part of that */
+void review_check_hostnames(const struct confine_review *r);   /* a part of that */
+void review_check_certificate(const struct confine_review *r); /* of a Credential */
 void review_check_backend_policy(struct confine_review *r);
 void review_check_namespace(const struct confine_review *r, bool is_deleted);
 

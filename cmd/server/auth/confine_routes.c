@@ -6,12 +6,15 @@
  * label. */
 #include "cmd/server/auth/confine_parts.h"
 #include "mesh/analysis/validate_set.h"
+#include "mesh/base/bounded.h"
 #include "mesh/catalog/host_grants.h"
 #include "mesh/expr/match.h"
+#include "mesh/kinds/credential.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/virtual_service.h"
+#include "pki/cert.h"
 #include "store/records/registry.h"
 
 static struct str namespace_of(const struct confine_review *r, struct str written)
@@ -163,6 +166,37 @@ void review_check_hostnames(const struct confine_review *r)
                 refuse_conflict(r, &c);
         }
     }
+}
+
+/* A listener chooses by server name, so a lent certificate must gain no host of another team. */
+void review_check_certificate(const struct confine_review *r)
+{
+    struct editor *e = r->editor;
+    const struct object *stored = validate_index_find(e->limits->stored, &r->object->meta),
+                        *gateway;
+    const struct credential *before = stored ? stored->spec : NULL, *after = r->object->spec;
+    struct str kept = before ? cert_hosts(before->certificate, &e->arena) : STR_NONE, name;
+    struct str rest = cert_hosts(after->certificate, &e->arena);
+    const size_t room = rest.n / 2 + 1;
+    struct str *gained = ARENA_ARRAY(&e->arena, room, struct str);
+    struct map seen = {0};
+    size_t count = 0;
+
+    while (str_next(&kept, ',', &name))
+        map_put(&seen, name, e);
+    while (str_next(&rest, ',', &name)) {
+        if (name.n > 0 && !map_put(&seen, name, e))
+            NEXT_SLOT(gained, count, room) = name;
+    }
+    map_done(&seen);
+    gateway = sharing_find_borrower(e->limits->derivation, &r->object->meta, gained, count,
+                                    &e->sharing, &name);
+    if (gateway)
+        review_refuse(r, arena_printf(&e->arena, "the certificate's name %.*s", STR_ARG(name)),
+                      arena_printf(&e->arena,
+                                   "is in use by another namespace at the Gateway %.*s/%.*s",
+                                   STR_ARG(gateway->meta.ns), STR_ARG(gateway->meta.name))
+                          .p);
 }
 
 /* ---- routes ---- */

@@ -476,8 +476,8 @@ static void explain_endpoint(struct explanation *e, const struct cluster *c,
     if (h && c->tls == CLUSTER_TLS_ORIGINATE)
         explain_add_step(
             &one, STEP_TLS,
-            STR("a DestinationRule starts TLS that is not the mesh's, which fails unless the "
-                "application ends it"));
+            STR("a DestinationRule or BackendTLSPolicy starts TLS that is not the mesh's, which "
+                "fails unless the application ends it"));
     if (c->tls == CLUSTER_TLS_PASSED) {
         explain_add_step(&one, STEP_POLICY,
                          STR("depends on the client, whose mutual TLS the gateway passes on"));

@@ -171,7 +171,7 @@ bool transport_find(struct upstream_wait *wait, struct transport *transport)
     if (transport->is_tls && !transport->id) {
         upstream_answer(
             wait, NULL, OUTCOME_UPSTREAM_TLS,
-            is_web ? STR("the files of the rule's tls cannot be used; the agent's log says why")
+            is_web ? STR("the rule's Credential or TLS files cannot be used; see weft status")
                    : STR("there is no certificate for the caller's identity yet"));
         return false;
     }

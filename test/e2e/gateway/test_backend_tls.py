@@ -93,6 +93,10 @@ def test_a_backend_is_called_with_the_tls_of_its_policy_or_not_at_all(m):
     expect(m, "http://shop.test/vault", "503")
     apply(m, policy("vault"))
     expect(m, "http://shop.test/vault", "vault 200")
+    for mode, reason in ("STRICT", "MutualTLSRequired"), ("PERMISSIVE", "Accepted"):
+        peers = document("PeerAuthentication", "shop/default", {"mtls": {"mode": mode}})
+        apply(m, {**peers, "apiVersion": "security.istio.io/v1"})
+        assert reason in weft(m, "get", "btlspolicy", "vault", "-n", "shop")
     by_system = policy("vault")
     by_system["spec"]["validation"] = {"hostname": "vault", "wellKnownCACertificates": "System"}
     apply(m, by_system)

@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 
 import pytest
 from conftest import APP
@@ -172,9 +173,9 @@ def shown(m, name):
     return "".join(re.findall(r"subject: CN ?= ?(\S+)", done.stderr))
 
 
-def credential(m, ns, name, host):
-    self_signed(m.control, name, host)
-    weft(m, "credential", "create", name, "-n", ns, "--cert", f"{name}.pem", "--key", f"{name}.key")
+def credential(m, ns, name, hosts, **more):
+    self_signed(m.control, name, *hosts.split())
+    return weft(m, "credential", "create", name, "-n", ns, "--cert", f"{name}.pem", "--key", f"{name}.key", **more)
 
 
 @pytest.mark.with_envoy
@@ -196,6 +197,45 @@ def test_a_listener_chooses_among_its_own_and_lent_certificates(m):
     assert "Credential of another namespace" in apply(m, thief, code=INVALID)
     assert "RefNotPermitted" in weft(m, "delete", "referencegrant", "lends", "-n", "bank")
     wait_until("the certificate is taken back", lambda: shown(m, "bank.test") == "first.test")
+
+
+def test_a_lent_certificate_gains_no_host_of_another_team(m):
+    refs = [{"name": "lent", "namespace": "bank"}]
+    edge = gateway(SHARED, listener(443, "HTTPS", tls={"certificateRefs": refs}, allowedRoutes=FOR_ALL))
+    own = route("bank/site", SHARED, "bank.wide.test")
+    apply(m, edge, own, route("shop/site", SHARED, "shop.sub.test *.wide.test"))
+    for name in "shop.sub.test", "SHOP.sub.test", "*.sub.test", "a.wide.test":
+        assert "in use by another" in credential(m, "bank", "lent", f"bank.test {name}", team="bank", code=DENIED)
+    credential(m, "bank", "lent", "bank.test bank.wide.test", team="bank")
+    credential(m, "bank", "unlent", "shop.sub.test", team="bank")
+    for team in None, "bank":  # the team renews what an administrator has given
+        credential(m, "bank", "lent", "bank.test shop.sub.test", team=team)
+
+
+@pytest.mark.with_envoy
+def test_a_certificate_that_expires_gives_way_to_a_valid_one(m):
+    credential(m, "infra", "wild", "*.sub.test")
+    self_signed(m.control, "old", "a.sub.test")
+    config = "[ca]\ndefault_ca=c\n[c]\ndatabase=old.db\nnew_certs_dir=.\nrand_serial=yes\ndefault_md=sha256\npolicy=p\n"
+    (m.control.dir / "old.cnf").write_text(f"{config}copy_extensions=copy\n[p]\ncommonName=supplied\n")
+    (m.control.dir / "old.db").write_text("")
+    end = time.strftime("%y%m%d%H%M%SZ", time.gmtime(time.time() + 6))
+    made = m.control.run(
+        "openssl req -new -key old.key -subj /CN=a.sub.test -addext subjectAltName=DNS:a.sub.test -out old.csr && "
+        f"openssl ca -batch -config old.cnf -selfsign -keyfile old.key -in old.csr -enddate {end} -notext -out old.pem"
+    )
+    assert made.returncode == 0, made.stderr
+    weft(m, "credential", "create", "old", "-n", "infra", "--cert", "old.pem", "--key", "old.key")
+    apply(m, gateway(SHARED, listener(443, "HTTPS", tls={"certificateRefs": [{"name": "old"}, {"name": "wild"}]})))
+    wait_until("the wildcard is shown", lambda: shown(m, "a.sub.test") == "*.sub.test")
+
+
+@pytest.mark.parametrize("labels", [{"exposure": "public"}, {"istio.io/gateway-name": "shared"}])
+def test_a_policy_that_selects_the_pods_of_a_gateway_is_refused(m, labels):
+    edge = {**OPEN, "metadata": {**OPEN["metadata"], "labels": {"exposure": "public"}}}
+    spec = {"selector": {"matchLabels": labels}, "action": "DENY", "rules": [{}]}
+    deny = {**document("AuthorizationPolicy", "infra/deny", spec), "apiVersion": "security.istio.io/v1"}
+    assert "do not get its labels" in apply(m, edge, deny, code=INVALID)
 
 
 def test_a_lender_does_not_choose_the_clients(m):

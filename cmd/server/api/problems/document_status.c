@@ -6,6 +6,8 @@
 #include "mesh/derive/verdicts.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/os/problems.h"
+#include "mesh/snapshot/snapshot.h"
+#include "pki/cert.h"
 
 #define DOCUMENTS_SHOWN 5u /* as problems, and as many as notes */
 
@@ -13,6 +15,9 @@ struct facts {
     struct server_state *server;
     struct listening_survey *survey;
     struct arena *arena;
+    struct object_list policies; /* the PeerAuthentications, once `has_policies` */
+    bool has_policies;
+    struct arena *lasting; /* for those */
 };
 
 static bool has_port(const struct service_port *ports, size_t count, uint32_t port)
@@ -64,11 +69,51 @@ static struct listening listening(void *arg, const struct listening_port *port)
     return listening_judge(((const struct facts *)arg)->survey, port, NULL);
 }
 
+static void list_policies(struct facts *f, const struct catalog *c)
+{
+    for (size_t i = 0; !f->has_policies && i < c->object_count; i++) {
+        if (c->objects[i]->meta.kind->id == KIND_PEER_AUTHENTICATION)
+            object_list_add(&f->policies, f->lasting, c->objects[i]);
+    }
+    f->has_policies = true;
+}
+
+/* One instance stands for all. */
+static bool is_strict(void *arg, struct str fqdn, struct str port_name)
+{
+    struct facts *f = arg;
+    const struct catalog *c = publish_catalog(f->server->publish);
+    const struct service *s = map_get(&c->services_by_fqdn, arena_lower(f->arena, fqdn));
+    const struct workload *w = s && s->workload_count > 0 ? s->workloads[0] : NULL;
+    bool is = false;
+
+    list_policies(f, c);
+    for (size_t i = 0; w && w->is_mesh && i < w->port_count; i++) {
+        if (port_name.n > 0 && !str_eq(w->ports[i].name, port_name))
+            continue;
+        is = catalog_mtls_mode(f->policies.items, f->policies.count,
+                               str_from(f->server->settings.root_namespace), w->ns, &w->labels,
+                               w->ports[i].target_port) == MTLS_STRICT;
+        if (!is)
+            break;
+    }
+    return is;
+}
+
+static struct derive_facts facts_of(struct facts *f)
+{
+    return (struct derive_facts){f,         has_service, credential, addresses,
+                                 listening, cert_hosts,  is_strict};
+}
+
 struct node *document_status(const struct api *api, const struct map *elsewhere,
                              const struct object_meta *m, struct arena *a)
 {
-    struct facts f = {api->server, listening_survey_new(api, elsewhere, a), a};
-    const struct derive_facts facts = {&f, has_service, credential, addresses, listening};
+    struct facts f = {.server = api->server,
+                      .survey = listening_survey_new(api, elsewhere, a),
+                      .arena = a,
+                      .lasting = a};
+    const struct derive_facts facts = facts_of(&f);
     struct err reported; /* as a problem, when the change is published */
 
     if (!derive_translates(m->kind) || publish_now(api->server->publish, &reported))
@@ -81,8 +126,8 @@ void document_status_problems(const struct api *api, const struct map *elsewhere
 {
     const struct derivation *d = publish_derivation(api->server->publish);
     struct arena hosts, a;
-    struct facts f = {.server = api->server, .arena = &a};
-    const struct derive_facts facts = {&f, has_service, credential, addresses, listening};
+    struct facts f = {.server = api->server, .arena = &a, .lasting = &hosts};
+    const struct derive_facts facts = facts_of(&f);
     size_t counts[DERIVE_GRADES] = {0};
     const struct source *s;
 

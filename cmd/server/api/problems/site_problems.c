@@ -6,10 +6,12 @@
 #include "cmd/server/traffic/traffic.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/analysis/sites.h"
+#include "mesh/kinds/credential.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/os/problems.h"
+#include "pki/cert.h"
 #include "store/records/revision.h"
 
 #define RECENT_MS (24 * 3600 * 1000) /* an older change is not named as a cause */
@@ -162,6 +164,24 @@ struct listening site_listening(struct listening_survey *hosts, const struct obj
     return l;
 }
 
+/* Is the site's own certificate for none of its hosts? An order by ACME reports for itself. */
+static bool has_wrong_certificate(const struct server_state *s, const struct object *gateway)
+{
+    const struct gateway_server *server = site_main_server(gateway->spec);
+    const struct object *o = server->tls ? find_document(s, KIND_CREDENTIAL, gateway->meta.ns,
+                                                         server->tls->credential_name)
+                                         : NULL;
+    const struct credential *c = o ? o->spec : NULL;
+    struct err ignored; /* it was checked when it was stored */
+    struct cert_chain *chain = c && !c->acme ? cert_parse_chain(c->certificate, &ignored) : NULL;
+    bool is_wrong = chain != NULL;
+
+    for (size_t i = 0; is_wrong && i < server->hosts_count; i++)
+        is_wrong = !cert_is_for_host(chain, server->hosts[i]);
+    cert_free(chain);
+    return is_wrong;
+}
+
 struct str site_failure(struct server_state *s, struct listening_survey *hosts,
                         const struct object *gateway, const struct map *failed, struct arena *a)
 {
@@ -172,6 +192,8 @@ struct str site_failure(struct server_state *s, struct listening_survey *hosts,
     const bool is_unsure = l.state == LISTENING_AWAY || l.state == LISTENING_BEHIND;
     struct str why = l.why;
 
+    if (why.n == 0 && has_wrong_certificate(s, gateway))
+        why = STR("its certificate is for other names; replace it with weft credential create");
     if (why.n == 0)
         why = routes ? judge_routes(s, gateway, routes->spec, failed, a)
                      : STR("its VirtualService is missing; repeat weft publish with --to");

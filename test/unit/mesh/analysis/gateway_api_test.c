@@ -1,4 +1,5 @@
 /* What a change of the Gateway API's documents reports, and where. */
+#include "mesh/kinds/gateway_api.h"
 #include "test/unit/fixtures/derive_world.h"
 
 static bool knows_host(void *arg, struct str fqdn, struct str ns)
@@ -51,6 +52,14 @@ static void check_row(size_t i, const struct row *row)
 #define SITE                        ROUTE("shop", "site", AT_EDGE HOST("a.test"))
 #define PAYING                      ROUTE_OF("HTTPRoute", "shop", "r", AT_EDGE, "{" TO_BANK "}")
 #define CERT                        ONE("weft/v1", "Credential", "infra", "cert", "acme: {email: ops@a.test}")
+#define TO_HTTPS                                                                                   \
+    ROUTE_OF("HTTPRoute", "infra", "moved", AT_EDGE,                                               \
+             "{filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]}")
+#define LENT_MUTUAL                                                                                \
+    EDGE(LISTENER(                                                                                 \
+        "s", "443", "HTTPS",                                                                       \
+        "tls: {certificateRefs: [{name: cert, namespace: bank}], options: {" GWAPI_TERMINATE_MODE  \
+        ": MUTUAL}}"))
 #define RULES_FOR_WEB                                                                              \
     ISTIO("VirtualService", "shop", "v", "hosts: [web], http: [{directResponse: {status: 200}}]")
 
@@ -58,6 +67,9 @@ TEST(findings_point_at_the_documents_of_the_user)
 {
     static const struct row rows[] = {
         {OPEN, SITE, NULL, 0},
+        {OPEN TO_HTTPS, SITE, "WEFT2201|in plaintext|HTTPRoute infra/moved|sectionName", 0},
+        {OPEN TO_HTTPS, ROUTE("shop", "site", AT_SECTION("http") HOST("a.test")), NULL, 0},
+        {CERT, LENT_MUTUAL, "gives no authorities of clients|tls.frontend", 0},
         {CERT, SECURE, NULL, 0},
         {CERT, OPEN ROUTE("shop", "r", AT_SECTION("other")), "t.yaml:4:|WEFT2119|no listener", 0},
         {CERT, SITE, "t.yaml:2:|WEFT2119|Gateway infra/edge does not exist", 0},

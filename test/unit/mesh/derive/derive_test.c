@@ -114,6 +114,41 @@ TEST(the_rules_of_a_host_are_sorted_by_precedence)
     check_rows(rows, COUNT(rows));
 }
 
+TEST(a_redirect_to_https_neither_loops_nor_leaves_out_the_hosts_of_teams)
+{
+#define MOVED(ns, head, rule, to)                                                                  \
+    ROUTE_OF("HTTPRoute", ns, "moved", AT_EDGE head,                                               \
+             "{" rule "filters: [{type: RequestRedirect, requestRedirect: {" to "}}]}")
+#define TO_HTTPS(ns, head) MOVED(ns, head, "", "scheme: https")
+#define PART(host)                                                                                 \
+    EDGE(OPEN_HTTP) ROUTE_OF("HTTPRoute", "shop", "r", AT_EDGE HOST(host), MATCH("method: GET"))
+#define PLAIN      "x-forwarded-proto:{exact:http}"
+#define FALLS_BACK "shop.r.0|}]},{name:infra.moved.0|" PLAIN
+    static const struct row rows[] = {
+        {EDGE(OPEN_HTTP) TO_HTTPS("shop", ""), PLAIN},
+        {EDGE(OPEN_HTTP) MOVED("shop", HOST("a.test"), "", "scheme: https, hostname: a.test"),
+         PLAIN},
+        {EDGE(OPEN_HTTP) MOVED("shop", "", "", "scheme: https, hostname: a.test"), "!" PLAIN},
+        {EDGE(OPEN_HTTP) MOVED("shop", "", "",
+                               "scheme: https, path: {type: ReplaceFullPath, replaceFullPath: /a}"),
+         "!" PLAIN},
+        {EDGE(OPEN_HTTP)
+             MOVED("shop", "", "matches: [{headers: [{name: X-Forwarded-Proto, value: https}]}], ",
+                   "scheme: https, port: 444"),
+         "!" PLAIN},
+        {EDGE(LISTENER("s", "443", "HTTPS", WITH_CERT)) TO_HTTPS("infra", ""), "!" PLAIN},
+        {PART("a.test") TO_HTTPS("infra", ""), FALLS_BACK},
+        {PART("a.b.test") TO_HTTPS("infra", HOST("*.test")), FALLS_BACK},
+        {PART("*.b.test") TO_HTTPS("infra", HOST("*.test")), FALLS_BACK},
+        {PART("a.other") TO_HTTPS("infra", HOST("*.test")), "!}]},{name:infra.moved.0"},
+        {PART("a.test") TO_HTTPS("blog", ""), "!}]},{name:blog.moved.0"},
+        {EDGE(OPEN_HTTP) ROUTE("shop", "r", AT_EDGE HOST("a.test")) TO_HTTPS("infra", ""),
+         "!}]},{name:infra.moved.0"},
+    };
+
+    check_rows(rows, COUNT(rows));
+}
+
 TEST(matches_and_filters_are_translated)
 {
     static const struct row rows[] = {
@@ -266,6 +301,7 @@ static const char *const pool[] = {
     ROUTE("shop", "a", AT_EDGE HOST("a.test")),
     ROUTE("blog", "a", AT_EDGE HOST("a.test")),
     ROUTE("infra", "a", AT_EDGE HOST("*.test")),
+    TO_HTTPS("infra", ""),
     ROUTE_OF("HTTPRoute", "shop", "b", AT_EDGE HOST("a.test"), BOTH),
     ROUTE_OF("HTTPRoute", "shop", "b", AT_EDGE HOST("a.test"), MATCH("path: {value: /b}")),
     ROUTE_OF("GRPCRoute", "shop", "a", AT_EDGE HOST("a.test"), MATCH("")),

@@ -11,6 +11,10 @@
 #define REDIRECT(ns, hosts, to)                                                                    \
     ROUTE_OF("HTTPRoute", ns, "moved", AT_SECTION("http") hosts,                                   \
              "{filters: [{type: RequestRedirect, requestRedirect: {" to "}}]}")
+#define FOR_TEAM(ns, host)                                                                         \
+    LISTENER(ns, "81", "HTTP",                                                                     \
+             "hostname: '" host "', allowedRoutes: {namespaces: {from: Selector, selector: "       \
+             "{matchLabels: {kubernetes.io/metadata.name: " ns "}}}}")
 #define TO_HTTPS  "filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]"
 #define IF_PLAIN  "matches: [{headers: [{name: x-forwarded-proto, value: http}]}], "
 #define API_PATHS "{matches: [{path: {value: /api}}], " TO_WEB "}"
@@ -58,6 +62,15 @@ TEST(a_team_cannot_take_the_host_of_another)
         {EDGE(OPEN_HTTP SECURE) REDIRECT("infra", "", "scheme: https")
              ROUTE("infra", "admin", AT_SECTION("https") HOST("a.test")),
          ROUTE("blog", "new", AT_SECTION("http") HOST("a.test")), "admin"},
+        /* A listener holds its hosts before they have a route. */
+        {EDGE(OPEN_HTTP FOR_TEAM("shop", "a.test")), BLOG("a.test"), "edge"},
+        {EDGE(OPEN_HTTP FOR_TEAM("shop", "*.a.test")), BLOG("b.a.test"), "edge"},
+        {EDGE(OPEN_HTTP FOR_TEAM("shop", "a.test")), BLOG("b.test"), ""},
+        {EDGE(OPEN_HTTP FOR_TEAM("blog", "a.test")), BLOG("a.test"), ""},
+        {EDGE(OPEN_HTTP FOR_TEAM("shop", "a.test")) BLOG("a.test"), BLOG("a.test"), ""},
+        {EDGE(OPEN_HTTP FOR_TEAM("shop", "*.test") FOR_TEAM("blog", "a.test")), BLOG("a.test"), ""},
+        {EDGE(OPEN_HTTP LISTENER("own", "81", "HTTP", "hostname: a.test")), BLOG("a.test"), "edge"},
+        {EDGE(OPEN_HTTP LISTENER("own", "81", "HTTP", "hostname: '*.test'")), BLOG("a.test"), ""},
         /* A site that the owner serves beside a redirect is held. */
         {OWNERS(HOST("a.test"), "{" IF_PLAIN TO_HTTPS "}"), BLOG("a.test"), ""},
         {OWNERS(HOST("a.test"), "{" IF_PLAIN TO_HTTPS "}, {" TO_WEB "}"), BLOG("a.test"), "own"},

@@ -18,9 +18,14 @@ static bool has_service(void *arg, struct str fqdn, struct str ns, uint32_t port
 
 static const struct credential *credential(void *arg, struct str ns, struct str name)
 {
-    static const struct credential shown = {.certificate = STR_INIT("text")}, empty = {0};
+    static struct credential_acme acme;
+    static const struct credential other = {.certificate = STR_INIT("c.test")};
+    static const struct credential shown = {.certificate = STR_INIT("a.test,*.b.test")},
+                                   empty = {.acme = &acme};
 
     (void)arg, (void)ns;
+    if (str_eq(name, STR("other")))
+        return &other;
     if (str_eq(name, STR("ordered")))
         return &empty;
     return str_eq(name, STR("cert")) ? &shown : NULL;
@@ -43,6 +48,21 @@ static struct listening listening(void *arg, const struct listening_port *port)
         return (struct listening){(enum listening_state)(port->number - 1000), STR("why")};
     return (struct listening){.state = LISTENING_OPEN};
 }
+
+static struct str certificate_hosts(struct str pem, struct arena *a)
+{
+    (void)a;
+    return pem;
+}
+
+static bool is_strict(void *arg, struct str fqdn, struct str port_name)
+{
+    (void)arg, (void)fqdn;
+    return str_eq(port_name, STR("strict"));
+}
+
+static const struct derive_facts facts = {NULL,      has_service,       credential, addresses,
+                                          listening, certificate_hosts, is_strict};
 
 TEST(the_status_has_the_standard_reasons)
 {
@@ -101,7 +121,6 @@ TEST(the_status_has_the_standard_reasons)
         {EDGE_WITH("addresses: [{value: 10.0.0.1}], ", LISTENER("h", "1004", "HTTP", "")),
          "reason:AddressNotUsable|!10.0.0.1"},
     };
-    const struct derive_facts facts = {NULL, has_service, credential, addresses, listening};
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct derived x;
@@ -110,6 +129,55 @@ TEST(the_status_has_the_standard_reasons)
         derived_init(&x, rows[i].documents);
         status = derive_status(x.d, &x.docs.objects.items[0]->meta, &facts, &x.docs.arena);
         check_pieces(i, derived_brief(status, &x.docs.arena), rows[i].pieces);
+        derived_done(&x);
+    }
+}
+
+TEST(a_document_fails_only_where_visitors_do)
+{
+#define AT(host, refs) EDGE(SECURE_WITH(refs)) ROUTE("infra", "r", AT_EDGE HOST(host))
+#define RULE(rule)     ROUTE_OF("HTTPRoute", "shop", "r", AT_EDGE, "{" rule "}") EDGE(OPEN_HTTP)
+#define POLICY(port)                                                                               \
+    API("BackendTLSPolicy", "shop", "p",                                                           \
+        "targetRefs: [{group: '', kind: Service, name: web, sectionName: " port "}], "             \
+        "validation: {hostname: a.test, wellKnownCACertificates: System}")
+    static const struct {
+        const char *documents;
+        enum derive_grade grade;
+    } rows[] = {
+        {AT("a.test", "{name: cert}"), DERIVE_WELL},
+        {AT("a.b.test", "{name: cert}"), DERIVE_WELL},
+        {AT("*.c.test", "{name: cert}"), DERIVE_WELL},
+        {AT("a.test", "{name: lost}"), DERIVE_FAILING},
+        {AT("a.test", "{name: ordered}"), DERIVE_INCOMPLETE},
+        {EDGE(SECURE_WITH("{name: lost}")), DERIVE_INCOMPLETE},
+        {AT("a.a.b.test", "{name: cert}"), DERIVE_INCOMPLETE},
+        {AT("a.test", "{name: cert}, {name: lost}"), DERIVE_INCOMPLETE},
+        {AT("c.test", "{name: cert}, {name: lost}"), DERIVE_FAILING},
+        {AT("c.test", "{name: cert}, {name: cert, namespace: bank}"), DERIVE_FAILING},
+        {EDGE(SECURE_WITH("{name: cert}") LISTENER(
+             "t", "443", "HTTPS", "hostname: c.test, tls: {certificateRefs: [{name: other}]}"))
+             ROUTE("infra", "r", AT_EDGE HOST("c.test")),
+         DERIVE_WELL},
+        {RULE("backendRefs: [{name: lost, port: 80}, {name: web, port: 81}]"), DERIVE_FAILING},
+        {RULE("backendRefs: [{name: web, port: 80}, {name: web, port: 81, weight: 0}]"),
+         DERIVE_INCOMPLETE},
+        {RULE(TO_WEB ", filters: [{type: RequestMirror, requestMirror: {backendRef: {name: web, "
+                     "port: 81}}}]"),
+         DERIVE_INCOMPLETE},
+        {POLICY("open") RULE(TO_WEB), DERIVE_WELL},
+        {POLICY("strict") RULE(TO_WEB), DERIVE_FAILING},
+        {POLICY("strict"), DERIVE_WELL},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct derive_fault fault;
+        struct derived x;
+
+        derived_init(&x, rows[i].documents);
+        fault = derive_status_fault(x.d, &x.docs.objects.items[0]->meta, &facts, &x.docs.arena);
+        if (fault.grade != rows[i].grade)
+            fail_msg("row %zu: grade %d, %.*s", i, (int)fault.grade, STR_ARG(fault.message));
         derived_done(&x);
     }
 }
