@@ -245,12 +245,15 @@ static void schedule_drains(struct envoy *e, const struct envoy_config *config)
 static int64_t next_renewal_ms(struct envoy *e)
 {
     const struct loop *loop = e->server->loop;
-    const int64_t list_end_ms = e->all->revocations.end_ms,
+    const int64_t wall_ends_ms[] = {e->all->revocations.end_ms, e->config.expiry_ms},
                   renew_ms = envoy_certs_sweep(e, &e->config.resources[XDS_SECRET]);
-    const int64_t next_ms = renew_ms ? MIN(renew_ms, e->ticket_end_ms) : e->ticket_end_ms;
+    int64_t next_ms = renew_ms ? MIN(renew_ms, e->ticket_end_ms) : e->ticket_end_ms;
 
-    return list_end_ms ? MIN(next_ms, loop_now_ms(loop) + list_end_ms - loop_wall_ms(loop))
-                       : next_ms;
+    for (size_t i = 0; i < COUNT(wall_ends_ms); i++) {
+        if (wall_ends_ms[i])
+            next_ms = MIN(next_ms, loop_now_ms(loop) + wall_ends_ms[i] - loop_wall_ms(loop));
+    }
+    return next_ms;
 }
 
 /* On failure the Envoy keeps its previous configuration. */

@@ -75,6 +75,7 @@ struct envoy_config {
     struct view view;        /* its names say which changes concern the host */
     struct map unwarmed;     /* the clusters that resolve names, changed not to wait for that */
     struct str record;       /* JSON: what each filter chain grants (drain.c) */
+    int64_t expiry_ms;       /* wall time at which to make it again for a certificate, or 0 */
     bool takes_access;       /* from a chain of the previous record */
     bool has_due_drain;      /* make it again with `drains_due`, once Envoy has it */
 };

@@ -302,6 +302,9 @@ static bool has_expired(struct translator *t, const struct tls_text *text)
     const int64_t end_ms = leaf ? leaf->not_after_ms : INT64_MAX;
 
     cert_free(chain);
+    if (end_ms < INT64_MAX && end_ms >= t->in->now_ms &&
+        (!t->out->expiry_ms || end_ms < t->out->expiry_ms))
+        t->out->expiry_ms = end_ms + 1;
     return end_ms < t->in->now_ms;
 }
 
