@@ -316,7 +316,8 @@ def test_a_drain_and_its_end_need_no_server(m, how):
 def test_an_instance_that_was_drained_with_a_server_returns_without_one(m):
     a = m["a"]
     done = a.weft("drain", "web")
-    assert done.returncode == 0 and not done.stderr, done
+    said = [line for line in done.stderr.splitlines() if "b calls web by address" not in line]  # in another test
+    assert done.returncode == 0 and not said, done
     m.wait_synced()
     m.server_process.stop()
     assert posts(m["app"]) == {"b"}

@@ -113,6 +113,9 @@ static void check_fields(struct str terms, struct arena *a)
         else if (!str_starts(term, STR("metadata.")))
             CHECK(kinds.n > 0);
         for (struct str rest = kinds; str_next(&rest, ',', &kind);) {
+            /* The API serves the Gateway API's kind as Gateway too. */
+            if (str_eq(kind, STR("Gateway")) && str_starts(term, STR("spec.listeners")))
+                kind = STR("KubernetesGateway");
             CHECK(kind_find(kind));
             if (str_starts(term, STR("spec.")) &&
                 field_place_find(arena_printf(a, "%.*s.%.*s", STR_ARG(kind), (int)end, term.p), a,
