@@ -231,14 +231,15 @@ static int take_back(const struct args *a, const char *verb)
     buf_printf(&o.path, "/v1/revisions/%s/%s", a->rest[0], verb);
     if (args_has(a, "open-access"))
         get_add_query(&o.path, "openAccess", STR("true"));
-    else if (!args_has(a, "dry-run") && is_before_last(a, revision))
-        get_add_query(&o.path, "openAccess", STR("false"));
     if (a->rest_count > 1)
         code = order_restored(&o);
     else if (args_has(a, "namespace"))
         get_add_query(&o.path, "namespace", str_from(args_text(a, "namespace", "")));
     if (code < 0)
         code = order_read_flags(&o);
+    if (code < 0 && !args_has(a, "open-access") && !args_has(a, "dry-run") &&
+        is_before_last(a, revision))
+        get_add_query(&o.path, "openAccess", STR("false"));
     return order_done(&o, code < 0 ? submit_rollback(&o) : code);
 }
 

@@ -369,10 +369,11 @@ def test_no_request_is_under_way_when_host_drain_returns(m):
     words = "curl -sv -m 60 -o /dev/null -w status=%{http_code} http://web:8080/delay/3".split()
     slow = m["shop"].start("slow", *words)
     wait_until("the request is sent", lambda: "> GET" in slow.text())
-    assert weft(c, "host drain web web --force") == (
-        "host web has drained web\n"
-        "warning: no other host serves default/web, so calls to it fail until weft host undrain web\n"
-    )
+    said = weft(c, "host drain web web --force").splitlines()
+    assert [line for line in said if "calls web by address" not in line] == [  # in another test
+        "host web has drained web",
+        "warning: no other host serves default/web, so calls to it fail until weft host undrain web",
+    ]
     assert slow.popen.wait(PATIENCE) == 0 and "status=200" in slow.text()
     assert [drain["state"] for drain in json.loads(web.page("/drain")[1])] == ["drained"]
     weft(c, "host undrain web")
