@@ -18,6 +18,7 @@ struct securing {
     struct node *hosts;
     struct map restricted; /* the hosts of the destinations that were restricted before */
     struct map seen;       /* the destinations that were examined */
+    struct map listed;     /* the names in `hosts` */
 };
 
 static const struct node *next_of_kind(const struct node *n, const char *kind)
@@ -128,6 +129,14 @@ static struct node *as_written(const struct node *stored, struct arena *a)
     return d;
 }
 
+static void add_hosts(struct securing *s, const struct node *first)
+{
+    for (const struct node *h = first; h; h = h->next) {
+        if (!map_put(&s->listed, h->text, s))
+            node_append(s->hosts, node_copy(&s->call->arena, h));
+    }
+}
+
 /* `open` is an item of the server's list. The exceptions for ports stay. */
 static int add_policy(struct securing *s, const struct node *open)
 {
@@ -137,8 +146,7 @@ static int add_policy(struct securing *s, const struct node *open)
     struct node *d;
     int code;
 
-    for (const struct node *h = node_first(open, "hosts"); h; h = h->next)
-        node_append(s->hosts, node_copy(&c->arena, h));
+    add_hosts(s, node_first(open, "hosts"));
     if (find_policy(s->plan->documents->first, open))
         return -1;
     code = publish_fetch(c, "/v1/peerauthentications",
@@ -316,10 +324,8 @@ static int examine(struct securing *s, const struct node *destination)
     if (node_is_true(found, "outside"))
         code = refuse_outside(s, host, host);
     /* A stored PeerAuthentication may not have reached a host that is away. */
-    if (s->names_restriction || !map_get(&s->restricted, host)) {
-        for (const struct node *h = node_first(found, "hosts"); h; h = h->next)
-            node_append(s->hosts, node_copy(&c->arena, h));
-    }
+    if (s->names_restriction || !map_get(&s->restricted, host))
+        add_hosts(s, node_first(found, "hosts"));
     for (const struct node *n = node_first(found, "open"); n && code < 0; n = n->next)
         code = add_policy(s, n);
     return code;
@@ -342,6 +348,7 @@ int publish_secure(struct call *c, struct site_plan *plan, bool is_forced, bool 
     code = each_destination(&s, plan->documents, examine);
     map_done(&s.restricted);
     map_done(&s.seen);
+    map_done(&s.listed);
     return code;
 }
 
@@ -372,12 +379,17 @@ int publish_check_callers(const struct call *c)
     for (unsigned i = 0; caller && i < CALLERS_SHOWN; i++, caller = caller->next)
         tell_caller(c->args, caller);
     for (unsigned i = 0; host && i < CALLERS_SHOWN; i++, host = host->next)
-        tell(c->args, TELL_ERROR, "the host %.*s has not reported who calls it in plaintext",
+        tell(c->args, TELL_ERROR,
+             "it is not known who calls the host %.*s in plaintext: its agent is away, or it runs "
+             "Envoy, which does not report callers",
              STR_ARG(host->text));
     return tell_error(c->args, EXIT_CONFLICT,
                       "nothing was changed: the backends of a restricted site must refuse callers "
-                      "outside the mesh. Join these callers to the mesh, or refuse them with weft "
-                      "secure %.*s -n %.*s, and then repeat this command",
+                      "outside the mesh. %s with weft secure %.*s -n %.*s, and then repeat this "
+                      "command",
+                      node_first(c->root, "refused.callers")
+                          ? "Join these callers to the mesh, or refuse them"
+                          : "If no such caller is needed, refuse them",
                       STR_ARG(service), STR_ARG(ns));
 }
 

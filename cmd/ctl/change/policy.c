@@ -70,7 +70,7 @@ static void print_comments(struct call *c, const struct node *service)
     for (const struct node *n = unknown; n; n = n->next)
         printf("%s%.*s", n == unknown ? "# Not known for " : ", ", STR_ARG(n->text));
     if (unknown)
-        printf(": no report since the server started (the agent is away).\n");
+        printf(": an agent that is away has not reported them, and an Envoy never does.\n");
 }
 
 /* ---- documents ---- */
