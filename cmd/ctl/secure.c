@@ -69,7 +69,7 @@ static void print_unknown(const struct node *refused)
     printf("callers are not known for");
     for (const struct node *n = list->first; n; n = n->next)
         printf("%s%.*s", n == list->first ? " " : ", ", STR_ARG(n->text));
-    printf(": no report since the server started (the agent is away)\n");
+    printf(": an agent that is away has not reported them, and an Envoy never does\n");
 }
 
 /* Their callers are not refused, but a connection cannot be moved to the agent. */
@@ -121,19 +121,27 @@ static bool may_be_overruled(const struct node *answer)
     return has_warning(answer, FIND_SELECTOR_CONFLICT) && !secure_changes_ports(answer);
 }
 
-static void print_outside(const struct node *answer)
+static void print_ports(const struct node *answer, const char *list, const char *heading)
 {
-    const struct node *first = node_first(answer, "outside");
-
-    if (first)
-        printf("these ports are outside the mesh and stay open; weft service discover on the host "
-               "proposes services for them:\n");
-    for (const struct node *host = first; host; host = host->next) {
-        printf("  %.*s:", STR_ARG(node_text(host, "host")));
-        for (const struct node *n = node_first(host, "listening"); n; n = n->next)
+    for (const struct node *host = node_first(answer, "outside"); host; host = host->next) {
+        if (!node_first(host, list))
+            continue;
+        printf("%s  %.*s:", heading, STR_ARG(node_text(host, "host")));
+        heading = "";
+        for (const struct node *n = node_first(host, list); n; n = n->next)
             printf(" %.*s", STR_ARG(n->text));
         putchar('\n');
     }
+}
+
+static void print_outside(const struct node *answer)
+{
+    print_ports(answer, "closing",
+                "STRICT also closes the defaultEndpoint of a Sidecar, whose direct callers are not "
+                "known:\n");
+    print_ports(answer, "listening",
+                "these ports are outside the mesh and stay open; weft service discover on the host "
+                "proposes services for them:\n");
 }
 
 static int print_check(const struct node *answer, const struct secure_target *t)
@@ -184,7 +192,7 @@ static void add_outside(struct call *c, const struct secure_target *t)
     call_init(&q, t->args);
     for (const struct node *n = service_ask_hosts(&q, "outside", t->ns, t->service); n;
          n = n->next) {
-        if (node_first(n, "listening") && has_namespace(n, t))
+        if ((node_first(n, "listening") || node_first(n, "closing")) && has_namespace(n, t))
             node_append(list, node_copy(&c->arena, n));
     }
     node_set(c->root, STR("outside"), list);

@@ -1,5 +1,6 @@
 #include "cmd/agent/link/host_items.h"
 
+#include "cmd/agent/ports/backend_ports.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -41,20 +42,51 @@ static bool is_in_mesh(struct agent_state *a, const struct addr *at)
            aliases_find(proxy_aliases(a->proxy), &called, &alias);
 }
 
+/* False if the port is in the set already. */
+static bool note_port(struct port_search *x, uint16_t port)
+{
+    const void *key = &port;
+
+    return !map_put(&x->written, (struct str){key, sizeof(port)}, x);
+}
+
 static void write_if_outside(const struct sockdiag_socket *s, void *arg)
 {
     struct port_search *x = arg;
-    const void *port = &s->local.port;
     char at[ADDR_TEXT_MAX];
 
     if (addr_is_loopback(&s->local) || is_of_system(s->local.port) ||
-        is_in_mesh(x->agent, &s->local) || x->written.count == RECORD_QUERY_LIMIT ||
-        map_put(&x->written, (struct str){port, sizeof(s->local.port)}, x))
+        is_in_mesh(x->agent, &s->local) || x->written.count >= RECORD_QUERY_LIMIT ||
+        !note_port(x, s->local.port))
         return;
     json_cstr(x->writer, NULL, addr_format(&s->local, at));
 }
 
-static void write_outside(struct agent_state *a, struct json_writer *w)
+/* The ports that close with the query's service. Neither these nor closed ones stay open. */
+static void write_closing(struct port_search *x, const struct record_query *q)
+{
+    const struct snapshot *s = x->agent->snapshot;
+    struct backend_ports closed = backend_ports_list(x->agent);
+
+    for (size_t i = 0; i < closed.count; i++) {
+        if (!closed.items[i].has_other_use)
+            (void)note_port(x, closed.items[i].port); /* it may be listed twice */
+    }
+    json_array(x->writer, "closing");
+    for (size_t i = 0; i < s->listener_count; i++) {
+        const uint16_t port = backend_ports_behind(x->agent, s->listeners[i]);
+        struct str fqdn = s->listeners[i]->service, ns;
+
+        if (port && str_cut(&fqdn, '/', &ns) && record_query_wants_service(q, fqdn) &&
+            note_port(x, port))
+            json_uint(x->writer, NULL, port);
+    }
+    json_end(x->writer);
+    mem_free(closed.items);
+}
+
+static void write_outside(struct agent_state *a, const struct record_query *q,
+                          struct json_writer *w)
 {
     struct port_search x = {.agent = a, .writer = w};
     struct sockdiag table = {0};
@@ -64,6 +96,7 @@ static void write_outside(struct agent_state *a, struct json_writer *w)
     for (size_t i = 0; i < a->self.service_count; i++)
         json_str(w, NULL, a->self.services[i].key);
     json_end(w);
+    write_closing(&x, q);
     json_array(w, "listening");
     if (sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), write_if_outside, &x, &err))
         log_debug("the listening sockets are not known: %s", err.text);
@@ -92,7 +125,7 @@ void host_items_write(struct agent_state *a, const struct record_query *q, struc
         if (q->wants_trials)
             policy_counts_write_callers(proxy_policy_counts(a->proxy), &w);
         else
-            write_outside(a, &w);
+            write_outside(a, q, &w);
         json_end(&w);
     }
     json_end(&w);

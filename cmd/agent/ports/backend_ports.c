@@ -44,16 +44,25 @@ static void add(const struct agent_state *a, uint16_t port, bool is_of_site,
 
 /* ---- Sidecars ---- */
 
-static void add_default_endpoint(const struct agent_state *a, const struct listener *l,
-                                 struct backend_ports *out)
+uint16_t backend_ports_behind(const struct agent_state *a, const struct listener *l)
 {
-    const struct cluster *c = l->kind == LISTENER_INBOUND && listener_refuses_callers(l)
-                                  ? snapshot_cluster(a->snapshot, l->cluster)
-                                  : NULL;
+    const struct cluster *c =
+        l->kind == LISTENER_INBOUND ? snapshot_cluster(a->snapshot, l->cluster) : NULL;
 
     if (c && c->local.port && c->local_socket.n == 0 && !is_registered(a, c->local.port) &&
         (addr_is_loopback(&c->local) || local_address_exists(&c->local)))
-        add(a, c->local.port, false, out);
+        return c->local.port;
+    return 0;
+}
+
+static void add_default_endpoint(const struct agent_state *a, const struct listener *l,
+                                 struct backend_ports *out)
+{
+    const uint16_t port =
+        l->kind == LISTENER_INBOUND && listener_refuses_callers(l) ? backend_ports_behind(a, l) : 0;
+
+    if (port)
+        add(a, port, false, out);
 }
 
 /* ---- sites ---- */

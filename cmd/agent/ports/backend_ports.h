@@ -9,6 +9,8 @@
 
 #include "cmd/agent/state/state.h"
 
+struct listener;
+
 struct backend_port {
     uint16_t port;
     bool is_of_site;
@@ -21,3 +23,5 @@ struct backend_ports {
 };
 
 struct backend_ports backend_ports_list(const struct agent_state *a);
+/* The port that closes as soon as the listener refuses some callers, or 0. */
+uint16_t backend_ports_behind(const struct agent_state *a, const struct listener *l);
