@@ -389,8 +389,10 @@ static size_t fill_sets(struct compiler *b, const struct local_service *s, struc
 
     for (unsigned action = 0; action < POLICY_CUSTOM; action++) {
         for (unsigned i = 0; i < 4; i++) {
-            struct policy_set set = {
-                .action = (enum policy_action)action, .is_dry_run = i & 1, .is_tcp = i & 2};
+            struct policy_set set = {.action = (enum policy_action)action,
+                                     .is_dry_run = i & 1,
+                                     .is_tcp = i & 2,
+                                     .is_closure = s->lacks_rules};
 
             if (!listener_may_carry(l, set.is_tcp))
                 continue;

@@ -95,6 +95,7 @@ struct policy_set {
     enum policy_action action;
     bool is_dry_run; /* logged, not enforced */
     bool is_tcp;     /* for connections that are relayed as bytes; others are for HTTP */
+    bool is_closure; /* no policy has made it: it closes a service that lacks its rules */
     struct authorization_rule *rules;
     size_t rule_count;
     struct policy_index index; /* made by policy_set_index, and so neither printed nor compared */

@@ -599,6 +599,7 @@ static const struct member policy_set_rows[] = {
     NAMED("action", struct policy_set, action, policy_actions),
     MEMBER("dryRun", struct policy_set, is_dry_run),
     MEMBER("tcp", struct policy_set, is_tcp),
+    MEMBER("closure", struct policy_set, is_closure, .is_optional = true),
     LIST("rules", struct policy_set, rules, rule_count, AS_OBJECT, .of = &authorization_rule_shape),
 };
 static const struct shape policy_set_shape = SHAPE(policy_set_rows);

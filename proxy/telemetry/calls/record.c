@@ -115,6 +115,13 @@ static bool is_refused_host(const struct stream_info *s)
            str_starts(s->client->peer->account, STR("host-"));
 }
 
+static bool is_refused_by_closure(const struct stream_info *s)
+{
+    const struct listener *l = s->outcome == OUTCOME_ACCESS_DENIED ? s->listener : NULL;
+
+    return l && l->policy_count > 0 && l->policies[0].is_closure;
+}
+
 static struct str find_failure(const struct stream_info *s)
 {
     if (ended_in_stall(s))
@@ -124,6 +131,8 @@ static struct str find_failure(const struct stream_info *s)
         return STR("a policy may have refused it; see weft explain CALLER SERVICE on the server");
     if (s->outcome == OUTCOME_OVERFLOW && !s->failure[0]) /* the other limits name themselves */
         return STR("too many requests at a time (http2MaxRequests)");
+    if (is_refused_by_closure(s))
+        return STR("it is the agent's own, which has closed the service; see weft status");
     if (is_refused_host(s))
         return STR("the caller used the identity of its host; to call as a service, it needs "
                    "run_as, unit or default_caller in services.d");
