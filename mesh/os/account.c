@@ -11,9 +11,6 @@
 #include "mesh/os/file.h"
 
 #define FIRST_PERSON    1000u
-#define DYNAMIC_FIRST   61184u
-#define DYNAMIC_LAST    65519u
-#define NOBODY          65534u
 #define ENTRY_BYTES     4096u
 #define ENTRY_BYTES_MAX (64u << 20) /* a group's entry lists all its members */
 
@@ -301,5 +298,6 @@ uint32_t account_read_first_person(void)
 
 bool account_is_person(uint32_t uid, uint32_t first_person)
 {
-    return uid >= first_person && uid != NOBODY && (uid < DYNAMIC_FIRST || uid > DYNAMIC_LAST);
+    return uid >= first_person && uid != ACCOUNT_NOBODY &&
+           (uid < ACCOUNT_DYNAMIC_FIRST || uid > ACCOUNT_DYNAMIC_LAST);
 }

@@ -43,7 +43,10 @@ int account_local_group(const char *name, uint32_t *gid, struct err *err) MUST_U
 /* The ids of all users in /etc/passwd; none if it cannot be read. */
 struct account_ids account_local_uids(void);
 
-#define ACCOUNT_SETTINGS "/etc/login.defs"
+#define ACCOUNT_SETTINGS      "/etc/login.defs"
+#define ACCOUNT_DYNAMIC_FIRST 61184u
+#define ACCOUNT_DYNAMIC_LAST  65519u
+#define ACCOUNT_NOBODY        65534u
 
 /* The first user id above those of system accounts, by the text of ACCOUNT_SETTINGS. */
 uint32_t account_first_person(struct str settings);

@@ -149,13 +149,15 @@ void client_find_owner(struct client *c, int fd)
     const struct snapshot *s = c->worker->snap->root;
     bool is_gated = c->socket == SOCKET_OUTBOUND &&
                     (atomic_load(&c->worker->proxy->gate.kinds) & BIT(GATE_FROM_HOST));
-    struct socket_owner by_syn = {.state = OWNER_GONE};
+    struct people *people = &c->worker->proxy->people;
+    struct owner_syn syn;
     struct addr called;
 
     if (!is_gated && (!tells_callers_apart(s) || !is_outbound(c, s)))
         return;
     /* The SYN answers the usual question for a fraction of the cost of a look-up. */
-    if (owner_read_syn(fd, &by_syn) && !people_may_have(&c->worker->proxy->people, by_syn.user))
+    syn = owner_read_syn(fd, people->reads_tos);
+    if (syn.owner.state == OWNER_CLOSED && !people_may_have(people, syn.owner.user))
         c->account = ACCOUNT_OTHER;
     if (!is_gated && !names_callers(s) && c->account != ACCOUNT_UNASKED)
         return;
@@ -165,8 +167,11 @@ void client_find_owner(struct client *c, int fd)
         tcp_original_destination(fd, c->info.original.family, &called) &&
         !addr_eq(&called, &c->info.original))
         c->owner = owner_find(c->worker->owners, &c->info.remote, &called);
-    if (c->owner.state == OWNER_GONE)
-        c->owner = by_syn;
+    if (c->owner.state != OWNER_GONE)
+        return;
+    c->owner = syn.owner;
+    if (syn.is_program)
+        c->account = ACCOUNT_OTHER;
 }
 
 bool client_take_container_call(struct client *c)

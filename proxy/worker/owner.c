@@ -19,6 +19,7 @@
 #include "mesh/os/account.h"
 #include "mesh/os/netlink.h"
 #include "mesh/os/sockdiag.h"
+#include "mesh/os/syn_user.h"
 
 #define DEPTH_MAX   16u    /* of control groups in a unit, and of slices */
 #define GROUPS_MAX  16384u /* cache entries */
@@ -122,25 +123,30 @@ void owner_keep_syn(int listening)
     (void)setsockopt(listening, IPPROTO_TCP, TCP_SAVE_SYN, &on, sizeof(on));
 }
 
-bool owner_read_syn(int fd, struct socket_owner *out)
+struct owner_syn owner_read_syn(int fd, bool reads_tos)
 {
+    struct owner_syn out = {.owner.state = OWNER_GONE};
     uint8_t syn[128];
     socklen_t n = sizeof(syn);
     uint32_t value;
+    unsigned tos;
     size_t at;
 
     if (getsockopt(fd, IPPROTO_TCP, TCP_SAVED_SYN, syn, &n) < 0 || n == 0)
-        return false;
+        return out;
     at = ((syn[0] >> 4) == 4 ? 4u * (syn[0] & 15) : IP6_BYTES) + ACK_AT;
     if (at + sizeof(value) > n)
-        return false;
+        return out;
+    tos = (syn[0] >> 4) == 4 ? syn[1] : (unsigned)(syn[0] << 4 | syn[1] >> 4);
     memcpy(&value, syn + at, sizeof(value));
     value = ntohl(value);
+    out.is_program =
+        value == SYN_ACK_PROGRAM || (reads_tos && (tos & SYN_TOS_MASK) == SYN_TOS_PROGRAM);
     if (value == 0)
-        return false;
-    *out = (struct socket_owner){.state = OWNER_CLOSED,
-                                 .user = value == SYN_OTHER ? CALLER_KEY_NOBODY : value - 1};
-    return true;
+        return out;
+    out.owner.state = OWNER_CLOSED;
+    out.owner.user = value == SYN_OTHER || out.is_program ? CALLER_KEY_NOBODY : value - 1;
+    return out;
 }
 
 /* ---- control groups: the number of one is that of its folder ---- */

@@ -39,6 +39,11 @@ struct socket_owner {
     uint64_t group; /* cgroup v2 id; 0: unknown */
 };
 
+struct owner_syn {
+    struct socket_owner owner; /* OWNER_CLOSED or OWNER_GONE */
+    bool is_program;           /* the user is not named, but is no person */
+};
+
 struct owners;
 
 struct owners *owners_new(void);
@@ -47,9 +52,10 @@ void owners_free(struct owners *o); /* NULL is fine */
 /* The owner of the connection from `caller` to `called`. */
 struct socket_owner owner_find(struct owners *o, const struct addr *caller,
                                const struct addr *called);
-/* Read the user from the saved SYN of `fd`, where capture recorded it (nft_add_callers). That works
- * once, also if the connection is closed. */
-bool owner_read_syn(int fd, struct socket_owner *out) MUST_USE;
+/* Read what capture recorded in the SYN of `fd` (nft_add_callers, xt_add_users). That works once,
+ * also if the connection is closed. A program can set the type of service itself, so that counts
+ * only with `reads_tos`. */
+struct owner_syn owner_read_syn(int fd, bool reads_tos);
 void owner_keep_syn(int listening); /* set TCP_SAVE_SYN */
 /* The owner has connected from `caller`. */
 struct owner_match owner_fits(struct owners *o, const struct socket_owner *w,

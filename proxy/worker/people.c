@@ -241,7 +241,8 @@ static bool is_behind_program(struct people *p, const struct socket_owner *calle
     if (search.found || *unit)
         problem_raise_on(str_from(subject), PROBLEM_NOTE,
                          "user %u%s%s calls as the host, and not as service %.*s: if it runs the "
-                         "service's application, set run_as = %u for the service",
+                         "service's application, set run_as = %u for the service; root and all "
+                         "other accounts then call as the host",
                          caller->user, *unit ? " in " : "", unit, STR_ARG(p->name), caller->user);
     return false;
 }

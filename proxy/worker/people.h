@@ -57,6 +57,7 @@ struct people_group {
 
 struct people {
     _Atomic uint32_t first_id; /* account_first_person() */
+    atomic_bool reads_tos;     /* capture sets it in each SYN: see owner_read_syn() */
     uint32_t own_id;
     pthread_mutex_t lock; /* for the rest */
     struct program *programs;

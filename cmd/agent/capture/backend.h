@@ -38,6 +38,7 @@ struct capture_ops {
     pid_t (*keeper)(const void *b); /* NULL: the backend has no such process */
     bool (*is_whole)(void *b);
     bool (*is_limited)(const void *b);                    /* as capture_is_limited; NULL: never */
+    bool (*sets_tos)(const void *b);                      /* as capture_sets_tos; NULL: never */
     const char *(*missing_for_containers)(const void *b); /* as capture_missing_for_containers */
     const char *(*missing_for_log)(const void *b);        /* as capture_missing_for_log */
     bool (*has_bridge_tables)(const void *b);

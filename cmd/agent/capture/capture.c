@@ -214,6 +214,11 @@ bool capture_is_limited(const struct capture *c)
     return c->ops->is_limited && c->ops->is_limited(c->backend);
 }
 
+bool capture_sets_tos(const struct capture *c)
+{
+    return c->ops->sets_tos && c->ops->sets_tos(c->backend);
+}
+
 /* iptables can capture containers in a user namespace too. */
 static void prefer_iptables(struct capture *c)
 {

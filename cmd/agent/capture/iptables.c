@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -25,7 +26,7 @@ struct iptables {
     uint64_t number; /* of the newest plan */
     enum capture_state state;
     bool has_tee; /* the kernel can do what containers need */
-    bool has_queue, has_log;
+    bool has_queue, has_log, sets_tos;
 };
 
 /* ---- the keeper ---- */
@@ -119,6 +120,33 @@ static bool try_log(const struct xtables *x)
                            true, &ignored) == 0;
 }
 
+/* In a user namespace the kernel refuses a rule for ids that are not mapped, and the test of
+ * iptables-legacy does not show that. */
+static bool has_all_user_ids(void)
+{
+    FILE *map = fopen("/proc/self/uid_map", "re");
+    char line[64];
+    bool has;
+
+    if (!map)
+        return errno == ENOENT;
+    has = fgets(line, sizeof(line), map) && strstr(line, " 4294967295");
+    (void)fclose(map); /* it was only read */
+    return has;
+}
+
+static bool try_tos(const struct xtables *x)
+{
+    const struct str rules = STR("*mangle\n:" XTABLES_PREFIX "PROBE - [0:0]\n-A " XTABLES_PREFIX
+                                 "PROBE -j TOS --set-tos 0x00/0xfc\nCOMMIT\n");
+    struct err ignored;
+    bool can = has_all_user_ids();
+
+    for (unsigned f = 0; f < x->families && can; f++)
+        can = xtables_restore(x, f, rules, true, &ignored) == 0;
+    return can;
+}
+
 static void *iptables_open(int owner, struct buf *why, struct err *err)
 {
     struct iptables *t = MEM_NEW(struct iptables);
@@ -129,6 +157,7 @@ static void *iptables_open(int owner, struct buf *why, struct err *err)
     is_found = xtables_find(&t->x, err) == 0;
     t->has_queue = t->has_tee = is_found && try_programs(&t->x, true, true, err) == 0;
     t->has_log = is_found && try_log(&t->x);
+    t->sets_tos = is_found && try_tos(&t->x);
     if (is_found && !t->has_tee) {
         t->has_tee = try_programs(&t->x, true, false, err) == 0;
         t->has_queue = !t->has_tee && try_programs(&t->x, false, true, err) == 0;
@@ -160,6 +189,8 @@ static int iptables_apply(void *b, const struct capture_plan *wanted, enum captu
         p.bridge_count = 0;
     if (!t->has_queue)
         p.queue = CAPTURE_QUEUE_NONE;
+    if (!t->sets_tos)
+        p.first_person = 0;
     p.has_log = t->has_log;
     for (; made < t->x.families; made++) {
         struct buf text;
@@ -297,6 +328,11 @@ static const char *iptables_missing_for_log(const void *b)
     return t->has_log ? NULL : "xt_NFLOG, xt_limit and nfnetlink_log";
 }
 
+static bool iptables_sets_tos(const void *b)
+{
+    return ((const struct iptables *)b)->sets_tos;
+}
+
 static bool iptables_has_bridge_tables(const void *b)
 {
     (void)b;
@@ -311,6 +347,7 @@ const struct capture_ops capture_iptables = {
     .missing_for_containers = iptables_missing_for_containers,
     .missing_for_log = iptables_missing_for_log,
     .has_bridge_tables = iptables_has_bridge_tables,
+    .sets_tos = iptables_sets_tos,
     .fd = iptables_fd,
     .keeper = iptables_keeper,
     .settle = iptables_settle,

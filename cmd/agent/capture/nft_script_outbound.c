@@ -1,6 +1,8 @@
 /* The rules that capture outbound calls and DNS queries. */
 #include "cmd/agent/capture/exclude.h"
 #include "cmd/agent/capture/nft_script_parts.h"
+#include "mesh/os/account.h"
+#include "mesh/os/syn_user.h"
 
 /* See CAPTURE_ALIVE_S. A plan counts as a heartbeat, so that the first queries are captured. */
 void nft_add_heartbeat(struct script *s)
@@ -310,6 +312,11 @@ void nft_add_callers(struct script *s)
     }
     nft_reset_chain(s, USERS, NULL);
     nft_add_rule(s, USERS, "tcp ackseq set %u", CAPTURE_CALLER_OTHER);
+    /* Dynamic users are in no list. Their ids are 0xef00 to 0xffef. */
+    nft_add_rule(s, USERS, "meta skuid & %u == %u tcp ackseq set %u", ~0xffu, ACCOUNT_DYNAMIC_FIRST,
+                 SYN_ACK_PROGRAM);
+    nft_add_rule(s, USERS, "meta skuid & %u == %u meta skuid & %u != %u tcp ackseq set %u", ~0xfffu,
+                 0xf000u, ~0xfu, ACCOUNT_DYNAMIC_LAST + 1, SYN_ACK_PROGRAM);
     nft_add_rule(s, USERS, "tcp ackseq set meta skuid map %s", users);
     /* A hook of its own would cost every packet. That of NAT sees only a connection's first, so a
      * repeated SYN needs the second rule. */

@@ -58,6 +58,7 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
         buf_adds(out, ":" XTABLES_PREFIX "CAPTURED - [0:0]\n:" XTABLES_PREFIX "COPY - [0:0]\n"
                       ":" XTABLES_PREFIX "STARTING - [0:0]\n:" XTABLES_PREFIX
                       "ARRIVING - [0:0]\n:" XTABLES_FORWARDED " - [0:0]\n");
+    xt_add_users(p, out, &rules);
     buf_printf(&rules,
                /* See DROP_INVALID of nft_script_parts.h. */
                "-A " XTABLES_PREFIX

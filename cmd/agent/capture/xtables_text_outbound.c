@@ -12,6 +12,8 @@
 #include <stdio.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/account.h"
+#include "mesh/os/syn_user.h"
 
 /* A chain of the tree, and the pairs below it. */
 struct span {
@@ -382,6 +384,30 @@ void xt_add_all(struct buf *b, const struct capture_plan *p, uint8_t family, con
                    chain, p->ports[i], of_user);
 }
 
+static void add_programs(struct buf *b, uint32_t first, uint32_t last)
+{
+    buf_printf(b,
+               "-A " XTABLES_PREFIX "USERS -m owner --uid-owner %u-%u -j TOS --set-tos %#x/%#x\n",
+               first, last, SYN_TOS_PROGRAM, SYN_TOS_MASK);
+}
+
+/* See nft_add_callers. iptables cannot write the user into a SYN, so its type of service tells
+ * whether the user is a person. A program can set that field itself, so it is cleared first. */
+void xt_add_users(const struct capture_plan *p, struct buf *chains, struct buf *rules)
+{
+    if (!p->first_person)
+        return;
+    buf_adds(chains, ":" XTABLES_PREFIX "USERS - [0:0]\n");
+    buf_printf(rules, "-A " XTABLES_PREFIX "USERS -j TOS --set-tos 0x00/%#x\n", SYN_TOS_MASK);
+    add_programs(rules, 0, p->first_person - 1);
+    add_programs(rules, ACCOUNT_DYNAMIC_FIRST, ACCOUNT_DYNAMIC_LAST);
+    add_programs(rules, ACCOUNT_NOBODY, ACCOUNT_NOBODY);
+    for (size_t i = 0; i < p->program_count; i++) {
+        if (account_is_person(p->programs[i], p->first_person))
+            add_programs(rules, p->programs[i], p->programs[i]);
+    }
+}
+
 /* See add_save and nft_add_output of nft_script_outbound.c. No chain runs after the foreign rules,
  * so ACCEPT keeps these from the marks of packets that stay on this host. */
 void xt_add_mark(struct buf *b, const struct capture_plan *p)
@@ -405,9 +431,16 @@ void xt_add_mark(struct buf *b, const struct capture_plan *p)
     xt_add_answers(b, p, "MARK");
     buf_printf(b,
                "-A " XTABLES_PREFIX "MARK -m connmark --mark %s -j MARK --set-xmark %s\n"
-               "-A " XTABLES_PREFIX "MARK -m mark --mark %s -j " XTABLES_PREFIX "SELECT\n"
-               "-A " XTABLES_PREFIX "MARK -m mark --mark %s -j ACCEPT\n",
-               HERE(p), HERE(p), NONE(p), HERE(p));
+               "-A " XTABLES_PREFIX "MARK -m mark --mark %s -j " XTABLES_PREFIX "SELECT\n",
+               HERE(p), HERE(p), NONE(p));
+    if (p->first_person) /* the second rule is for a direct call to the agent's port */
+        buf_printf(b,
+                   "-A " XTABLES_PREFIX "MARK -p tcp -m tcp --syn -m mark --mark %s "
+                   "-j " XTABLES_PREFIX "USERS\n"
+                   "-A " XTABLES_PREFIX "MARK -o lo -p tcp -m tcp --dport %u --syn "
+                   "-j " XTABLES_PREFIX "USERS\n",
+                   HERE(p), p->outbound_port);
+    buf_printf(b, "-A " XTABLES_PREFIX "MARK -m mark --mark %s -j ACCEPT\n", HERE(p));
 }
 
 /* Begins a rule for the TCP packets to this address and port; family 0: to this host. */

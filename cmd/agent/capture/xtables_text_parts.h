@@ -36,6 +36,7 @@ void xt_add_queries(struct buf *b, const struct capture_plan *p, uint8_t family,
 void xt_add_bypasses(struct buf *b, const struct capture_plan *p, uint8_t family);
 void xt_add_all(struct buf *b, const struct capture_plan *p, uint8_t family, const char *chain,
                 bool has_users);
+void xt_add_users(const struct capture_plan *p, struct buf *chains, struct buf *rules);
 void xt_add_mark(struct buf *b, const struct capture_plan *p);
 void xt_begin_rule_to(struct buf *b, const char *chain, const struct addr *to);
 void xt_add_calls_to_containers(struct buf *b, const struct capture_plan *p, uint8_t family,

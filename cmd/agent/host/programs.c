@@ -157,6 +157,11 @@ size_t programs_add_users(const struct programs *p, uint32_t *users, size_t coun
     return list.count;
 }
 
+uint32_t programs_first_person(const struct programs *p)
+{
+    return p->is_in_use ? atomic_load(&proxy_people(p->agent->proxy)->first_id) : 0;
+}
+
 /* ---- the service ---- */
 
 /* The agent gives the same label to a service that it has chosen, but only in `self`. */

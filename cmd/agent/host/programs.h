@@ -29,3 +29,4 @@ bool programs_poll(struct programs *p);
 /* Append the accounts that are known to be no person's to `users`, unless it has them. Returns the
  * new count, which is higher by at most PROGRAMS_USERS_MAX. */
 size_t programs_add_users(const struct programs *p, uint32_t *users, size_t count);
+uint32_t programs_first_person(const struct programs *p); /* 0: people are not set apart */

@@ -386,14 +386,19 @@ def test_a_person_who_leaves_at_once_is_not_the_service(m, lone):
         principal = f"spiffe://cluster.local/ns/default/sa/{account}"
         return m["vault"].metric("istio_tcp_connections_opened_total", source_principal=principal)
 
-    send = 'import socket\nfor i in range(30):\n with socket.create_connection(("echo", 9002)) as s: s.sendall(b"x")'
-    senders = [(PERSON, who(curl(lone, PERSON, "http://vault:8080/")))]
-    if lone.status()["captureBackend"] == "nftables":
-        senders.append((SYSTEM, "lone"))
-    for user, account in senders:
+    # Each sender claims to be a program by its type of service.
+    send = """import socket
+for i in range(30):
+    with socket.socket() as s:
+        s.setsockopt(socket.SOL_IP, socket.IP_TOS, 0xec)
+        s.connect(("echo", 9002))
+        s.sendall(b"x")"""
+    host = who(curl(lone, PERSON, "http://vault:8080/"))
+    senders = dict.fromkeys((PERSON, 61183, 65520), host) | dict.fromkeys((0, SYSTEM, 61184, 65519, 65534), "lone")
+    for user, account in senders.items():
         wanted = count(account) + 30
         assert run(lone, user, "/usr/bin/python3", "-c", send).communicate()[0] == ""
-        wait_until(f"all of {account} have come", lambda account=account, wanted=wanted: count(account) == wanted)
+        wait_until(f"all of {user} have come", lambda account=account, wanted=wanted: count(account) == wanted)
 
 
 def test_only_default_caller_gives_people_the_identity(lone):
