@@ -59,11 +59,12 @@ static void check_matches(struct world *w, const struct check *c, const struct o
     const struct port_survey all = ports_survey(w, o, 0);
     const bool guards = protection_is_in(o) && ports_is_aimed(o),
                is_idle_guard = guards && lacks_all_ports(w, o, &all, match, count);
-    bool is_for_server = count == 0, is_for_client = count == 0;
+    bool is_for_server = count == 0, is_for_client = count == 0, reads_every_port = count == 0;
 
     for (size_t i = 0; i < count; i++) {
         is_for_client = is_for_client || match[i].mode != PLUGIN_SERVER;
         is_for_server = is_for_server || match[i].mode != PLUGIN_CLIENT;
+        reads_every_port |= match[i].mode != PLUGIN_CLIENT && match[i].ports_count == 0;
         for (size_t k = 0; k < match[i].ports_count; k++)
             check_port(w, c, o, &match[i], &match[i].ports[k], is_idle_guard);
     }
@@ -71,7 +72,11 @@ static void check_matches(struct world *w, const struct check *c, const struct o
         UNSAFE_IF(guards, c, FIND_WORKLOAD_PORT, match[0].node,
                   "only gateways are selected, and mode SERVER matches no request to them")
             ->hint = STR("write mode CLIENT");
-    if (is_for_server && !(module && module->type == PLUGIN_NETWORK) && ports_lack_http(&all))
+    if (!is_for_server || (module && module->type == PLUGIN_NETWORK))
+        return;
+    if (reads_every_port && !extension_annotation_is_true(&o->meta, BACKGROUND_ANNOTATION))
+        ports_check_declared(w, c, o);
+    if (ports_lack_http(&all))
         UNSAFE_IF(guards, c, FIND_WORKLOAD_PORT, NULL,
                   "the selected workloads have only TCP ports, so this extension for HTTP sees no "
                   "call to them")

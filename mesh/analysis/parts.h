@@ -293,6 +293,8 @@ bool selectors_has_authentication(struct world *w, const struct known_workload *
 bool policies_knows_domain(struct world *w, struct str domain);
 void policies_check(struct world *w, const struct check *c, const struct object *o);
 void policies_check_protocols(struct world *w, const struct check *c, const struct object *o);
+/* connections.c: report a rule that refuses by what no connection to its workloads has. */
+void connections_check(struct world *w, const struct check *c, const struct object *o);
 void policies_check_providers(struct world *w, const struct check *c, const struct object *o);
 /* Warn if an AuthorizationPolicy asks for the passwords of a Credential that has none. */
 void policies_check_users(struct world *w, const struct check *c, const struct object *policy);

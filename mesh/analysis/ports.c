@@ -12,6 +12,10 @@
 struct search {
     struct world *w;
     uint32_t port;
+    bool is_thorough; /* it does not end at the first port that answers the question */
+    bool has_non_http, may_know_callers;
+    const struct known_workload *undeclared; /* the first with a port without a protocol */
+    uint16_t undeclared_port;
     struct port_survey found;
 };
 
@@ -31,6 +35,7 @@ static void add_port(struct search *x, const struct known_workload *k, const str
         container_port_named(&k->labels, p->target_port ? p->target_port : p->number);
 
     x->found.has_http |= app_protocol_of(p->protocol) != APP_TCP;
+    x->has_non_http |= app_protocol_of(p->protocol) != APP_HTTP;
     x->found.is_listened_on |= listens_on == x->port;
     if (p->number == x->port && !x->found.leads_to)
         x->found.leads_to = listens_on;
@@ -70,10 +75,15 @@ static void add_service(struct search *x, const struct known_workload *k)
 {
     x->found.has_service = true;
     x->found.is_incomplete |= k->port_count == 0;
-    for (size_t i = 0; i < k->port_count; i++)
+    for (size_t i = 0; i < k->port_count; i++) {
         add_port(x, k, &k->ports[i]);
-    if (x->port ? x->found.is_listened_on : x->found.has_http) /* documents only add ports */
-        return;
+        if (!x->undeclared && app_protocol_of(k->ports[i].protocol) == APP_SNIFF) {
+            x->undeclared = k;
+            x->undeclared_port = container_port_named(&k->labels, k->ports[i].target_port);
+        }
+    }
+    if (!x->is_thorough && (x->port ? x->found.is_listened_on : x->found.has_http))
+        return; /* documents only add ports */
     x->found.is_incomplete = x->found.is_incomplete || !world_may_search(x->w, LOOKUP_STEPS);
     if (x->found.is_incomplete)
         return;
@@ -94,9 +104,32 @@ static bool has_servers(struct world *w, const struct known_workload *k)
     return false;
 }
 
+static bool may_know_callers(struct world *w, const struct known_workload *k)
+{
+    struct multimap_list list = world_of_kind(w, KIND_GATEWAY);
+
+    for (const struct object *o; (o = pop_last(&list));) {
+        const struct gateway *g = o->spec;
+
+        if (!world_may_search(w, g->servers_count))
+            return true;
+        if (!gateway_reaches(o, k->ns) || !labels_match(&k->labels, &g->selector))
+            continue;
+        for (size_t i = 0; i < g->servers_count; i++) {
+            const struct server_tls *t = g->servers[i].tls;
+
+            if (t && t->mode != SERVER_TLS_SIMPLE && t->mode != SERVER_TLS_PASSTHROUGH)
+                return true;
+        }
+    }
+    return !has_servers(w, k);
+}
+
 static void add_gateway(struct search *x, const struct known_workload *k)
 {
     x->found.has_gateway = x->found.has_http = true;
+    if (x->is_thorough && !x->may_know_callers)
+        x->may_know_callers = may_know_callers(x->w, k);
     if (x->port == 0 || x->found.is_listened_on)
         return;
     x->found.is_listened_on = gateways_opens(x->w, k, x->port);
@@ -143,16 +176,35 @@ static const struct target_ref *target_at(const struct object *o, size_t i)
     return target ? policy_target_at(target, i) : NULL;
 }
 
-struct port_survey ports_survey(struct world *w, const struct object *o, uint32_t port)
+static struct search search(struct search x, const struct object *o)
 {
-    struct search x = {.w = w, .port = port};
     const struct target_ref *t;
 
     if (!target_at(o, 0))
-        add_workloads(&x, selectors_query(w, o));
+        add_workloads(&x, selectors_query(x.w, o));
     for (size_t i = 0; (t = target_at(o, i)); i++)
         add_target(&x, o->meta.ns, t);
-    return x.found;
+    return x;
+}
+
+struct port_survey ports_survey(struct world *w, const struct object *o, uint32_t port)
+{
+    return search((struct search){.w = w, .port = port}, o).found;
+}
+
+bool ports_are_of_http_services(struct world *w, const struct object *o)
+{
+    const struct search x = search((struct search){.w = w, .is_thorough = true}, o);
+
+    return x.found.has_service && !x.found.has_gateway && !x.found.is_incomplete && !x.has_non_http;
+}
+
+bool ports_are_anonymous(struct world *w, const struct object *o)
+{
+    const struct port_survey s = ports_survey(w, o, 0);
+
+    return s.has_gateway && !s.has_service && !s.is_incomplete &&
+           !search((struct search){.w = w, .is_thorough = true}, o).may_know_callers;
 }
 
 bool ports_is_aimed(const struct object *o)
@@ -226,4 +278,16 @@ void ports_check_http(struct world *w, const struct check *c, const struct objec
         UNSAFE(c, FIND_WORKLOAD_PORT, NULL,
                "the selected workloads have only TCP ports, so this sees no direct call to them")
             ->hint = STR("set protocol = http in the service's file in services.d");
+}
+
+void ports_check_declared(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct search x = search((struct search){.w = w}, o);
+
+    if (x.undeclared)
+        WARN_AS(c, FIND_UNDECLARED_PROTOCOL, NULL,
+                "port %u of %.*s/%.*s has no declared protocol, so connections that could hide "
+                "a request, such as TLS for the application, are refused",
+                x.undeclared_port, STR_ARG(x.undeclared->ns), STR_ARG(x.undeclared->name))
+            ->hint = STR("set protocol in the service's file in services.d");
 }

@@ -24,9 +24,15 @@ bool ports_is_aimed(const struct object *o);
 bool ports_lack(struct world *w, const struct object *o, uint32_t port);
 /* Is it certain that none of its workloads receives HTTP? */
 bool ports_lack_http(const struct port_survey *s);
+/* Is it certain that its workloads are services, and that all their ports are declared as HTTP? */
+bool ports_are_of_http_services(struct world *w, const struct object *o);
+/* Is it certain that they are gateways with servers, of which none asks for a certificate? */
+bool ports_are_anonymous(struct world *w, const struct object *o);
 bool ports_has_sidecar_ingress(struct world *w, struct str ns);
 /* Report that the workloads do not have the port. */
 void ports_report(struct world *w, const struct check *c, const struct object *o,
                   const struct node *at, uint32_t port, bool is_unsafe);
 /* Report a RateLimit or RequestAuthentication whose workloads receive no HTTP. */
 void ports_check_http(struct world *w, const struct check *c, const struct object *o);
+/* Warn of a port without a protocol, at which a document that reads requests closes connections. */
+void ports_check_declared(struct world *w, const struct check *c, const struct object *o);

@@ -1,6 +1,7 @@
 /* RateLimits against the routes that they name. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/virtual_service.h"
 
@@ -48,6 +49,20 @@ static bool has_route(const struct world *w, struct str name)
     return false;
 }
 
+/* Until a gateway has its first routes, the one that a limit names may be yet to come. */
+static bool has_gateway_routes(const struct world *w)
+{
+    struct multimap_list all = world_of_kind(w, KIND_VIRTUAL_SERVICE);
+
+    for (const struct object *o; (o = pop_last(&all));) {
+        const struct virtual_service *vs = o->spec;
+
+        if (vs->http_count > 0 && has_gateway(vs->gateways, vs->gateways_count))
+            return true;
+    }
+    return false;
+}
+
 static bool selects_gateway(struct world *w, const struct object *o)
 {
     const struct policy_target *t = &((const struct rate_limit *)o->spec)->target;
@@ -55,6 +70,13 @@ static bool selects_gateway(struct world *w, const struct object *o)
 
     q.roles = ROLE_OF_GATEWAY;
     return policy_target_at(t, 0) ? policy_target_has_gateway(t) : workloads_first(w, q) != NULL;
+}
+
+/* For a published site, sites_check() reports the rules that lack their limit instead. */
+static bool needs_its_routes(struct world *w, const struct object *o)
+{
+    return !world_is_partial(w) && labels_get(&o->meta.labels, STR(SITE_LABEL)).n == 0 &&
+           selects_gateway(w, o) && has_gateway_routes(w);
 }
 
 /* Count the workloads of a role that the limit names by their labels. */
@@ -117,11 +139,12 @@ void rate_limits_check(struct world *w, const struct check *c, const struct obje
                 STR_ARG(l->name))
                 ->hint = STR("use pathPrefix");
         else if (l->route.n && !has_route(w, l->route))
-            WARN_AS(
-                c, FIND_NO_TARGET, check_member(l->node, "route"),
+            UNSAFE_IF(
+                needs_its_routes(w, o), c, FIND_NO_TARGET, check_member(l->node, "route"),
                 "no http rule of this name is bound to a gateway by its VirtualService, so limit "
-                "\"%.*s\" limits nothing; workloads behind a gateway have no routes: use "
-                "pathPrefix for them",
-                STR_ARG(l->name));
+                "\"%.*s\" limits nothing",
+                STR_ARG(l->name))
+                ->hint = STR("correct the name, or apply the rule first or together with this; "
+                             "workloads behind a gateway have no routes: use pathPrefix for them");
     }
 }

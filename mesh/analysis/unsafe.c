@@ -38,6 +38,7 @@ static const struct {
     enum input input;
 } checks[] = {
     {KIND_AUTHORIZATION_POLICY, policies_check, KIND_BIT(KIND_REQUEST_AUTHENTICATION), PROTECTING},
+    {KIND_AUTHORIZATION_POLICY, connections_check, 0, PROTECTING},
     {KIND_AUTHORIZATION_POLICY, selectors_check, 0, PROTECTING},
     {KIND_AUTHORIZATION_POLICY, gateway_protections_check_password, BACKENDS, PROTECTING},
     {KIND_PEER_AUTHENTICATION, policies_check, 0, PROTECTING},
@@ -205,8 +206,8 @@ void validate_find_unsafe(const struct validate_index *index, const struct valid
     world_done(&w);
 }
 
-/* The documents of the change are refused for any unsafe finding, except that a site may be sent
- * again with a gap that it has had. */
+/* The documents of the change have been checked, except that a site may be edited with a gap that
+ * it has had. */
 static void note_exposed(void *arg, const struct object *o, const struct finding *x)
 {
     struct world *w = arg;

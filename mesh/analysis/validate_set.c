@@ -6,7 +6,9 @@
 #include "mesh/analysis/ports.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/analysis/sites.h"
+#include "mesh/base/limits.h"
 #include "mesh/derive/derive.h"
+#include "mesh/document/encode.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/identity_provider.h"
@@ -88,14 +90,15 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_SERVICE] = {selectors_check},
     [KIND_SIDECAR] = {selectors_check},
     [KIND_PEER_AUTHENTICATION] = {selectors_check, policies_check},
-    [KIND_REQUEST_AUTHENTICATION] = {selectors_check, policies_check_protocols, ports_check_http},
-    [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check,
+    [KIND_REQUEST_AUTHENTICATION] = {selectors_check, ports_check_declared, ports_check_http},
+    [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check, connections_check,
                                    gateway_protections_check_password},
     [KIND_TELEMETRY] = {selectors_check, policies_check_providers},
     [KIND_PROXY_CONFIG] = {selectors_check},
     [KIND_WASM_PLUGIN] = {selectors_check, extensions_check},
     [KIND_TRAFFIC_EXTENSION] = {selectors_check, extensions_check},
-    [KIND_RATE_LIMIT] = {rate_limits_check, selectors_check, ports_check_http},
+    [KIND_RATE_LIMIT] = {rate_limits_check, selectors_check, ports_check_declared,
+                         ports_check_http},
     [KIND_IDENTITY_PROVIDER] = {check_provider},
     [KIND_CREDENTIAL] = {check_secrets, gateway_api_check_name},
     [KIND_MESH_CONFIG] = {check_secrets},
@@ -496,6 +499,80 @@ static void check_coverage(struct world *w, const struct trial *t, struct findin
         findings_refuse_unsafe(f);
 }
 
+/* ---- unsafe documents that are sent again ---- */
+
+static bool is_same_document(const struct object *sent, const struct object *stored)
+{
+    struct object stamped = *sent;
+    struct arena a = {0};
+    bool is;
+
+    stamped.meta.created_ms = stored->meta.created_ms;
+    is = node_eq(encode_object(&stamped, &a), encode_object(stored, &a));
+    arena_done(&a);
+    return is;
+}
+
+/* Return the documents that the change leaves as they are, or none if it has no unsafe finding to
+ * tolerate. Errors that are only counted cannot be told apart. */
+static struct object_list list_unchanged(struct world *w, const struct trial *t,
+                                         const struct findings *f)
+{
+    const struct finding *x = f->first;
+    struct object_list list = {0};
+
+    while (x && !x->is_unsafe)
+        x = x->next;
+    if (!x || !f->refuses_unsafe || f->errors > LIMIT_FINDINGS)
+        return list;
+    for (size_t i = 0; i < t->written_count; i++) {
+        if (t->replaced[i] && is_same_document(t->touched->items[i], t->replaced[i]))
+            object_list_add(&list, &w->scratch, t->touched->items[i]);
+    }
+    return list;
+}
+
+/* The findings that a document has by itself are the same as those of the stored one. */
+static void tolerate_own(struct world *w, const struct trial *t, struct findings *f)
+{
+    const struct object_list unchanged = list_unchanged(w, t, f);
+    struct map labels = {0};
+
+    for (size_t i = 0; i < unchanged.count; i++)
+        map_put(&labels, object_label(&w->scratch, &unchanged.items[i]->meta), w);
+    for (struct finding *x = f->first; x; x = x->next) {
+        if (x->is_unsafe && map_get(&labels, x->object))
+            findings_tolerate(f, x);
+    }
+    map_done(&labels);
+}
+
+/* Each finding from before the change excuses one at the same place. */
+static void tolerate_earlier(struct world *w, const struct trial *t, struct findings *f)
+{
+    const struct object_list unchanged = list_unchanged(w, t, f);
+    struct findings before;
+    struct world earlier;
+
+    if (unchanged.count == 0)
+        return;
+    findings_init(&before, &w->scratch);
+    trial_set(t, false);
+    world_init(&earlier, t->index, w->scope);
+    check_all(&earlier, &unchanged, &before);
+    world_done(&earlier);
+    trial_set(t, true);
+    for (const struct finding *old = before.first; old; old = old->next) {
+        struct finding *x = old->is_unsafe ? f->first : NULL;
+
+        while (x && !(x->is_unsafe && x->code == old->code && str_eq(x->object, old->object) &&
+                      str_eq(x->pointer, old->pointer)))
+            x = x->next;
+        if (x)
+            findings_tolerate(f, x);
+    }
+}
+
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f)
 {
@@ -506,12 +583,6 @@ void validate_change(struct validate_index *index, const struct object_list *tou
     size_t errors = f->errors;
     struct world w;
 
-    if (!scope || scope->restores == RESTORES_NOTHING)
-        findings_refuse_unsafe(f);
-    if (f->errors > errors) /* the set is analysed only if each document is valid */
-        return;
-    after = derive_after(index, touched, deletion_count);
-    t.after = after;
     world_init(&w, index, scope);
     w.touched = touched;
     w.replaced = t.replaced = ARENA_ARRAY(&w.scratch, touched->count + 1, struct object *);
@@ -520,10 +591,19 @@ void validate_change(struct validate_index *index, const struct object_list *tou
         if (t.replaced[i] && world_is_derived(&w, t.replaced[i]))
             t.replaced[i] = NULL;
     }
+    if (!scope || scope->restores == RESTORES_NOTHING)
+        findings_refuse_unsafe(f);
+    tolerate_own(&w, &t, f);
+    if (f->errors > errors) { /* the set is analysed only if each document is valid */
+        world_done(&w);
+        return;
+    }
+    t.after = after = derive_after(index, touched, deletion_count);
     trial_set(&t, true);
     check_repetition(&w, &t, f);
     if (f->errors == errors) {
         check_all(&w, &written, f);
+        tolerate_earlier(&w, &t, f);
         check_coverage(&w, &t, f);
     }
     for (size_t i = 0; i < touched->count; i++) {

@@ -86,7 +86,8 @@ const struct object *validate_index_floor(const struct validate_index *x, struct
 /* Report what validate_set() would for `touched` after the change, and what the change breaks in
  * other documents. Names in `touched` must be distinct; its last `deletion_count` objects are
  * deleted. Unsafe findings become errors, also those that `f` has already, unless the change
- * restores them. The index is unchanged afterwards. */
+ * restores them, or leaves a document as it is that had them before. The index is unchanged
+ * afterwards. */
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f);
 

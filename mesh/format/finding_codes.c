@@ -206,8 +206,8 @@ static const struct finding_help codes[] = {
      "to all versions of the service, even if another VirtualService divides the mesh's own "
      "calls between them. Repeat the subsets and weights in the gateway's rule."},
     {FIND_UNDECLARED_PROTOCOL, "",
-     "Tokens are verified at a port without a declared protocol",
-     "Tokens can be verified only in HTTP that the agent reads. So the agent closes a connection "
+     "Requests are read at a port without a declared protocol",
+     "Tokens, rate limits and extensions need HTTP that the agent reads. So it closes a connection "
      "that it would relay as TCP if it begins with TLS, a PROXY header or a line that a server "
      "could take for a request. Other protocols pass. An Envoy closes "
      "all connections that are not HTTP.\n\n"

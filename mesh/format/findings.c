@@ -24,6 +24,14 @@ void findings_refuse_unsafe(struct findings *f)
     f->refuses_unsafe = true;
 }
 
+void findings_tolerate(struct findings *f, struct finding *x)
+{
+    x->severity = SEVERITY_WARNING;
+    x->is_unsafe = false;
+    f->errors--;
+    f->warnings++;
+}
+
 static enum severity severity_in(const struct findings *f, enum severity severity)
 {
     if (severity != SEVERITY_UNSAFE)
@@ -190,7 +198,9 @@ void finding_print_unsafe(const struct finding *f, struct str command, struct bu
         buf_adds(out, " at ");
         print_path(f->pointer, out);
     }
-    buf_printf(out, "): %.*s says why; correct the document, or delete it", STR_ARG(command));
+    buf_printf(out, "): %.*s says why; correct the document", STR_ARG(command));
+    if (f->code == FIND_WORKLOAD_PORT)
+        buf_adds(out, ", or keep it if a host or Gateway with that port is yet to come");
 }
 
 static void number(struct json_writer *w, const char *name, unsigned value)

@@ -97,6 +97,8 @@ struct findings {
 void findings_init(struct findings *f, struct arena *arena);
 /* Turn the unsafe findings into errors, also those that are added later. */
 void findings_refuse_unsafe(struct findings *f);
+/* Turn an unsafe finding of a list that refuses them into an ordinary warning. */
+void findings_tolerate(struct findings *f, struct finding *x);
 
 /* A new finding at the end, its detail printed into the arena; the caller fills in the rest.
  * Never NULL (past the limit a scratch one is returned). */

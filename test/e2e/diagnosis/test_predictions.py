@@ -110,10 +110,13 @@ class World:
         chance = 0 if is_open else 1
         subsets = [{"name": v, "labels": {"version": v}} for v in ("v1", "v2")]
         server = {"port": {"number": 80, "name": "http", "protocol": "HTTP"}, "hosts": [SITE]}
+        # Without a server that asks for certificates, the gateway's policy could not refuse by identity.
+        mutual = {"port": {"number": 8443, "name": "mesh", "protocol": "HTTPS"}, "hosts": ["members.test"]}
+        servers = [server, mutual | {"tls": {"mode": "ISTIO_MUTUAL"}}]
         mode = "PERMISSIVE" if is_open else self.random.choice(["STRICT", "STRICT", "PERMISSIVE", "DISABLE"])
         documents = [
             document("DestinationRule", "web", {"host": "web", "subsets": subsets}),
-            document("Gateway", "public", {"selector": {"istio": "ingressgateway"}, "servers": [server]}),
+            document("Gateway", "public", {"selector": {"istio": "ingressgateway"}, "servers": servers}),
             document("VirtualService", "www", {"hosts": [SITE], "gateways": ["public"], "http": self.routes()}),
             document("VirtualService", "web", {"hosts": ["web"], "http": self.routes()}),
             document(

@@ -51,8 +51,11 @@ def test_stored_documents_are_named_before_and_after_an_upgrade(monkeypatch):
         assert problems() == ["default/path", "default/port"] and weft("status").returncode == 1
         assert weft("analyze", "--fail-on", "error", "--ignore", "WEFT2005,WEFT2112").returncode != 0
         m.apply(deny("other", {"ports": ["8080"]}))
+        again = weft("apply", "-f", "-", text=IDLE_PATH + IDLE_PORT + OTHER)
+        assert again.returncode == 0 and "WEFT2005 warning" in again.stderr and "WEFT2112 warning" in again.stderr
+        assert problems() == ["default/path", "default/port"]
         for command in (["apply"], ["apply", "--dry-run"], ["lint", "--ignore", "WEFT2005"]):
-            refused = weft(*command, "-f", "-", text=IDLE_PATH)
+            refused = weft(*command, "-f", "-", text=deny("path", {"paths": ["secret/*"]}))
             assert refused.returncode == 4 and "WEFT2005" in refused.stderr, command
 
         assert m.api("POST", "/v1/apply?confirm=2s", PATH.encode())[0] == 200

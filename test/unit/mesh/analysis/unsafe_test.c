@@ -164,6 +164,17 @@ static const struct row {
      POLICY("targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: g}]"),
      POLICY("targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: h}]")},
     {FIND_NO_TARGET, "", LIMIT(FOR("web"), "route: a"), LIMIT(AT_GATEWAY, "route: a")},
+    {FIND_NO_TARGET, EDGE HTTP("r", AT_G, "{name: login, " TO_WEB "}"),
+     LIMIT(AT_GATEWAY, "route: logn"), LIMIT(AT_GATEWAY, "route: login")},
+    {FIND_NEVER_MATCHES, HTTPS("h", "mode: SIMPLE"), EDGE_DENY(WHEN("source.namespace", "shop")),
+     EDGE_DENY(WHEN("source.namespace", "shop")) HTTPS("h", MUTUAL)},
+    {FIND_NEVER_MATCHES, EDGE, EDGE_DENY(FOREIGNER), EDGE_DENY(WHEN("connection.sni", "a.test"))},
+    {FIND_NEVER_MATCHES, "", DENY(WHEN("connection.sni", "a.test")),
+     POLICY(FOR("db") ", action: DENY, rules: [{" WHEN("connection.sni", "a.test") "}]")},
+    {FIND_NEVER_MATCHES, "", DENY(WHEN("connection.sni", "*.test")),
+     DENY(WHEN("connection.sni", "*.web.shop.svc.cluster.local"))},
+    {FIND_NEVER_MATCHES, "", DENY(WHEN("connection.sni", "a.test")),
+     DENY(WHEN("connection.sni", "a.test")) TLS_TO("web", "ISTIO_MUTUAL, sni: a.test")},
     {FIND_WORKLOAD_PORT, "", DENY(PORTS("'80'")), DENY(PORTS("'80', '8080', '9090'"))},
     {FIND_WORKLOAD_PORT, "", POLICY(AT_WEB ", action: DENY, rules: [{" PORTS("'80'") "}]"),
      ALLOW(PORTS("'80'"))},
@@ -381,6 +392,8 @@ static const char *judge(const char *stored, const char *sent, int code)
     store(&s, sent, 5000);
     if (!flaw && has_problem(&s) != (code != 0))
         flaw = code ? "it is no problem when it is stored" : "it is a problem when it is stored";
+    if (!flaw && apply(&s, sent))
+        flaw = "it is refused when it is sent again unchanged";
     s.restores = RESTORES_SOME;
     if (!flaw && apply(&s, sent))
         flaw = "a rollback cannot restore it";
@@ -516,12 +529,25 @@ TEST(a_change_that_makes_another_document_unsafe_is_refused)
             CHECK_INT(change ? apply(&s, change) : take_away(&s, changes[i].older),
                       s.restores == RESTORES_ALL ? 0 : changes[i].code);
         s.restores = RESTORES_NOTHING;
+        if (change) /* sending the other one along does not excuse it */
+            CHECK(apply(&s, arena_printf(&s.docs.arena, "%s%s", change, changes[i].exposed).p));
         CHECK_INT(
             take_away(&s,
                       arena_printf(&s.docs.arena, "%s%s", changes[i].older, changes[i].exposed).p),
             0);
         stop(&s);
     }
+}
+
+TEST(a_stored_unsafe_document_is_refused_only_if_it_is_edited)
+{
+    struct server s;
+
+    start(&s, DENY(PORTS("'81'")));
+    CHECK_INT(send_change(&s, DENY(PORTS("'81'")) OTHERS, (struct documents_how){0}, "port 81"), 0);
+    CHECK_INT(apply(&s, DENY(PORTS("'82'"))), FIND_WORKLOAD_PORT);
+    CHECK_INT(apply(&s, DENY(PORTS("'81'")) LIMIT(FOR("web"), "route: a")), FIND_NO_TARGET);
+    stop(&s);
 }
 
 #define FOREIGN(kind, spec) IN("example.com/v1", kind, SHOP("f"), "{" spec "}")
