@@ -292,7 +292,6 @@ bool selectors_has_authentication(struct world *w, const struct known_workload *
 /* Is the trust domain the mesh's own, an alias, or that of a trusted authority? */
 bool policies_knows_domain(struct world *w, struct str domain);
 void policies_check(struct world *w, const struct check *c, const struct object *o);
-void policies_check_protocols(struct world *w, const struct check *c, const struct object *o);
 /* connections.c: report a rule that refuses by what no connection to its workloads has. */
 void connections_check(struct world *w, const struct check *c, const struct object *o);
 void policies_check_providers(struct world *w, const struct check *c, const struct object *o);

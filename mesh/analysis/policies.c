@@ -8,8 +8,6 @@
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/telemetry.h"
-#include "mesh/schema/container_port.h"
-#include "mesh/snapshot/app_protocol.h"
 #include "mesh/snapshot/policy.h"
 
 /* ---- callers ---- */
@@ -241,26 +239,6 @@ static bool lacks_authentication(struct world *w, const struct object *o)
             return false;
     }
     return has_workload;
-}
-
-/* Without a declared protocol, the agent must refuse what could hide a request. */
-void policies_check_protocols(struct world *w, const struct check *c, const struct object *o)
-{
-    struct selection s = workloads_select(w, selectors_query(w, o));
-
-    for (const struct known_workload *x; (x = selection_next(&s));) {
-        for (size_t i = 0; x->role == ROLE_OF_SERVICE && i < x->port_count; i++) {
-            if (app_protocol_of(x->ports[i].protocol) != APP_SNIFF)
-                continue;
-            WARN_AS(c, FIND_UNDECLARED_PROTOCOL, NULL,
-                    "port %u of %.*s/%.*s has no declared protocol, so connections that could hide "
-                    "a request, such as TLS for the application, are refused",
-                    container_port_named(&x->labels, x->ports[i].target_port), STR_ARG(x->ns),
-                    STR_ARG(x->name))
-                ->hint = STR("set protocol in the service's file in services.d");
-            return;
-        }
-    }
 }
 
 /* ---- providers ---- */
