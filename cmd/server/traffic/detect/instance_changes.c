@@ -31,16 +31,17 @@ static const char *const change_words[] = {
 /* The observed state of an instance. Strings are stored as hashes; 0: unknown. */
 struct looks {
     uint64_t labels, run, agent_run;
-    bool is_serving, is_standby;
+    bool is_serving, is_standby, is_drained;
 };
 
 struct instance {
     struct party service;
     struct str host;
     struct looks looks;
-    int64_t seen_ms;   /* in the roster */
-    int64_t served_ms; /* when it was last in service */
-    int64_t sure_ms;   /* when all of `looks` was last known */
+    int64_t seen_ms;    /* in the roster */
+    int64_t served_ms;  /* when it was last in service */
+    int64_t drained_ms; /* the last round that ended a time in which it was drained */
+    int64_t sure_ms;    /* when all of `looks` was last known */
     enum change last;
     int64_t from_ms, to_ms; /* the interval in which the last change happened */
 };
@@ -119,6 +120,7 @@ static void review_instance(struct instance_changes *all, const struct roster_ho
                                 .run = hash_or(now->run, one ? one->looks.run : 0),
                                 .agent_run = hash_or(h->agent_run, one ? one->looks.agent_run : 0),
                                 .is_standby = now->is_standby,
+                                .is_drained = now->is_drained,
                                 .is_serving = !now->is_withdrawn && h->state < ROSTER_STOPPED};
 
     if (one) {
@@ -135,6 +137,8 @@ static void review_instance(struct instance_changes *all, const struct roster_ho
         map_put(&all->instances, key, one);
         note(one, all->reviewed_ms ? STARTED : UNCHANGED, all->reviewed_ms, now_ms);
     }
+    if (looks.is_drained || one->looks.is_drained)
+        one->drained_ms = now_ms;
     one->looks = looks;
     one->seen_ms = now_ms;
     one->served_ms = looks.is_serving ? now_ms : one->served_ms;
@@ -166,6 +170,14 @@ void instance_changes_review(struct instance_changes *all, const struct roster *
         }
     }
     all->reviewed_ms = now_ms;
+}
+
+int64_t instance_changes_drained_ms(const struct instance_changes *all, const struct party *service,
+                                    struct str host, struct str name, struct arena *a)
+{
+    const struct instance *one = map_get(&all->instances, key_of(service, host, name, a));
+
+    return one ? one->drained_ms : 0;
 }
 
 bool instance_changes_has_served(const struct instance_changes *all, const struct party *service,

@@ -24,6 +24,9 @@ void instance_changes_review(struct instance_changes *all, const struct roster *
 /* Has an instance served within RESTART_MS? `name` is as in struct roster_instance. */
 bool instance_changes_has_served(const struct instance_changes *all, const struct party *service,
                                  struct str host, struct str name);
+/* Return the time until which an instance may have been drained, or 0. */
+int64_t instance_changes_drained_ms(const struct instance_changes *all, const struct party *service,
+                                    struct str host, struct str name, struct arena *a);
 /* Return the last change that came just before a finding and can explain it, as {"time",
  * "instance", "summary"}, or NULL. */
 const struct node *instance_changes_find(const struct instance_changes *all,

@@ -165,7 +165,9 @@ static void add_workloads(struct roster *r, const struct server_state *s, struct
                                 .name = w->instance,
                                 .labels = labels_of(w, &r->arena),
                                 .run = socket ? socket->text : STR_NONE,
+                                .port = w->port_count > 0 ? w->ports[0].port : 0,
                                 .is_withdrawn = w->withdrawn.n > 0,
+                                .is_drained = instance_state_of(w->withdrawn) == INSTANCE_DRAINED,
                                 .is_standby = instance_state_of(w->withdrawn) == INSTANCE_STANDBY});
     }
 }

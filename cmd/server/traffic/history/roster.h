@@ -23,7 +23,8 @@ struct roster_instance {
     struct str name;   /* tells the instances of one service on a host apart */
     struct str labels; /* equal if the labels are */
     struct str run;    /* changes when the application is restarted; empty: unknown */
-    bool is_withdrawn, is_standby;
+    uint16_t port;
+    bool is_withdrawn, is_standby, is_drained;
     const struct roster_instance *next;
 };
 

@@ -101,6 +101,73 @@ static bool is_path_to_withdrawn(const struct run *r, const struct traffic_findi
     return is_withdrawn;
 }
 
+static bool is_direct(const struct history_key *k)
+{
+    return history_is_by_address(k) || k->name.edge.from.kind == PARTY_ADDRESS;
+}
+
+/* Did the calls of a key end while their instance was drained, and was that out of service? One
+ * that answers with other errors still harms the clients of a balancer. */
+static bool has_met_drain(struct run *r, const struct history_key *k)
+{
+    const struct judgement *j = r->judgement;
+    const struct roster_host *h = roster_host_of(j->roster, k->name.instance);
+    struct str port = k->name.instance, host;
+    const bool has_port = str_cut(&port, ':', &host);
+    char text[STR_UINT_MAX];
+
+    if (!h || is_departure(k) || (k->name.cause.n == 0 && !str_eq(k->name.status, STR("503"))))
+        return false;
+    for (const struct roster_instance *one = h->instances; one; one = one->next) {
+        if (is_same_party(&one->service, &k->name.edge.to) &&
+            (!has_port || str_eq(port, str_of_uint(one->port, text))) &&
+            MAX(k->last_ms, 1) <= instance_changes_drained_ms(j->changes, &one->service, h->name,
+                                                              one->name, &r->arena))
+            return true;
+    }
+    return false;
+}
+
+static struct str caller_of(struct run *r, const struct history_key *k)
+{
+    return arena_printf(&r->arena, "%.*s %.*s", STR_ARG(party_key(&k->name.edge.from, &r->arena)),
+                        STR_ARG(k->name.host));
+}
+
+/* Add the callers that reach an instance of the service by address, other than `instance`. */
+static void add_callers_of_others(struct run *r, const struct party *service, struct str instance,
+                                  struct map *callers)
+{
+    for (const struct window_entry *e = window_entries(&r->longer, service); e; e = e->next) {
+        const struct history_key *k = e->key;
+
+        if (is_direct(k) && !str_eq(k->name.instance, instance) &&
+            (e->counts.n[COUNTER_CALLS] > e->counts.n[COUNTER_FAILED] || is_departure(k)))
+            (void)map_put(callers, caller_of(r, k), r);
+    }
+}
+
+/* True if a finding is about the checks that balancers and monitors make of a drained instance.
+ * Unlike a caller that depends on its address, they also call the other instances. */
+static bool is_maintenance(struct run *r, const struct traffic_finding *f)
+{
+    struct map callers = {0};
+    uint64_t checks = 0, others = 0;
+    bool has_callers = false;
+
+    for (const struct harm *x = f->harms; x; x = x->next) {
+        const struct history_key *k = x->key;
+        const bool may_be_check = is_direct(k) && has_met_drain(r, k);
+
+        if (may_be_check && !has_callers)
+            add_callers_of_others(r, &f->service, k->name.instance, &callers);
+        has_callers |= may_be_check;
+        *(may_be_check && map_get(&callers, caller_of(r, k)) ? &checks : &others) += x->count;
+    }
+    map_done(&callers);
+    return others < checks && others <= CAUGHT_MAX;
+}
+
 static void copy_texts(struct traffic_finding *f, struct arena *a)
 {
     struct str *const texts[] = {&f->service.ns, &f->service.name, &f->instance, &f->host,
@@ -125,7 +192,7 @@ static void collect(void *arg, const struct traffic_finding *f)
     if (f->steps && recovered_ms >= r->longer.from_ms && !str_eq(f->kind, STR("waiting")))
         evidence_discount(&one->finding, recovered_ms);
     incidents_recall(r->judgement->incidents, &one->finding);
-    if (may_be_restart(r, &one->finding) || is_path_to_withdrawn(r, f) ||
+    if (may_be_restart(r, &one->finding) || is_path_to_withdrawn(r, f) || is_maintenance(r, f) ||
         !weigh_peers(r, &one->finding) || map_put(&r->seen, subject, r))
         return;
     copy_texts(&one->finding, &r->arena);

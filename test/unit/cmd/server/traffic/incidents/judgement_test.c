@@ -511,6 +511,51 @@ TEST(connections_between_the_instances_of_a_service_explain_nothing_and_do_not_p
     }
 }
 
+#define DIALS(a, at, ...)                                                                          \
+    CALLS(a, "api", 0.5, .instance = at, .route = HISTORY_BY_ADDRESS, __VA_ARGS__)
+#define STOPPED .bytes = 1, .outcome = OUTCOME_CONNECT_FAILED, .from_s = 100
+
+TEST(checks_of_a_drained_instance_are_no_incident)
+{
+    /* clang-format off */
+    static const struct {
+        const char *name;
+        unsigned drained_until_s; /* from 90 s */
+        bool pages;
+        struct flow flows[2];
+    } rows[] = {
+        {"a balancer", 400, false, {DIALS("lb", "api2", STOPPED)}},
+        {"it starts", 400, false, {DIALS("lb", "api2", .status = 503, .from_s = 100)}},
+        {"it is back", 200, false, {DIALS("lb", "api2", STOPPED, .until_s = 199), DIALS("lb", "api2", .from_s = 199)}},
+        {"it is undrained, but stays down", 200, true, {DIALS("lb", "api2", STOPPED)}},
+        {"it is not drained", 0, true, {DIALS("lb", "api2", STOPPED)}},
+        {"it answers with errors", 400, true, {DIALS("lb", "api2", .status = 500, .from_s = 100)}},
+        {"a job dials only it", 400, true, {DIALS("lb", "api2", STOPPED), DIALS("job", "api2", STOPPED)}},
+    };
+    /* clang-format on */
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct flow flows[] = {
+            CALLS("web", "api", 5, ), DIALS("lb", "api1", ), DIALS("lb", "api2", .until_s = 100),
+            rows[i].flows[0],         rows[i].flows[1],      {0}};
+        struct roster_instance *one;
+        bool has_paged = false, has_alerted = false;
+
+        world_begin(i);
+        one = (struct roster_instance *)(uintptr_t)world_host(STR("api2"), "api")->instances;
+        while (world_seconds() < 300) {
+            one->is_withdrawn = one->is_drained =
+                world_seconds() >= 90 && world_seconds() < rows[i].drained_until_s;
+            world_round(flows);
+            has_paged |= world_pages().n > 0;
+            has_alerted |= world_alerts().n > 0;
+        }
+        if (has_paged != rows[i].pages || has_alerted != rows[i].pages)
+            fail_msg("%s: paged %d, alerted %d", rows[i].name, has_paged, has_alerted);
+        world_end();
+    }
+}
+
 TEST(victims_that_fail_again_fold_under_the_new_cause)
 {
     for (unsigned pause_s = 45; pause_s <= 135; pause_s += 30) {
