@@ -106,6 +106,8 @@ bool deploy_apply_hold(struct deploy *d);
 void deploy_step(struct deploy *d, unsigned events); /* of enum deploy_fact */
 
 /* deploy_report.c */
+/* Does it lack calls while a host has not confirmed that it is back? That time is not watched. */
+bool deploy_awaits_caller(const struct deploy *d);
 void deploy_report_step(struct deploy *d);    /* send a report if one is due */
 void deploy_report_restart(struct deploy *d); /* cancel the present one, and make the next due */
 

@@ -18,6 +18,14 @@ static void set_turn(struct deploy *d, unsigned turn, struct str why)
     str_fit(d->report.why, sizeof(d->report.why), why);
 }
 
+/* The absent host may be dead or no caller, so it is no reason by itself. */
+bool deploy_awaits_caller(const struct deploy *d)
+{
+    const struct uplink *u = d->all->agent->uplink;
+
+    return u && *u->away_caller && deploy_watch_is_passed_over(&d->watch);
+}
+
 /* Return the part of the report's period that counts as watched. Callers must know that the
  * instance is back. Without a server, only calls show that they still use it. */
 static int64_t seen_ms(const struct deploy *d)
@@ -26,7 +34,8 @@ static int64_t seen_ms(const struct deploy *d)
 
     if (d->needs_no_server)
         return r->sent_ms - MAX(d->counted_ms, d->state.since_ms);
-    if (!d->known_ms || (r->turn == DEPLOY_NO_SERVER && d->pending.own.calls == 0))
+    if (!d->known_ms || deploy_awaits_caller(d) ||
+        (r->turn == DEPLOY_NO_SERVER && d->pending.own.calls == 0))
         return 0;
     return MAX(r->sent_ms - MAX(d->counted_ms, d->known_ms), 0);
 }

@@ -247,6 +247,11 @@ static void describe_failure(struct deploy *d, enum deploy_phase from, unsigned 
     else if (code == EXIT_CONFLICT)
         DETAIL(d, "the deploy of %.*s has failed on %s; weft status says how to go on",
                STR_ARG(d->name.service), r->host);
+    else if (code == EXIT_UNREACHABLE && from == DEPLOY_WATCHING && deploy_awaits_caller(d))
+        DETAIL(d,
+               "it was not watched, because callers do not use it again; host %s has not "
+               "learned that it is back",
+               d->all->agent->uplink->away_caller);
     else if (code == EXIT_UNREACHABLE && from == DEPLOY_WATCHING)
         DETAIL(d, "it was not watched, because no server has confirmed that callers use it again");
     else if (code == EXIT_UNREACHABLE)
@@ -303,6 +308,8 @@ static void note_former_version(struct deploy *d)
     deploy_calls_read_pages(d);
     if (former)
         inherit_baseline(d, former);
+    d->watch.before.had_callers |=
+        calls.own.calls >= calls.addressed.calls + DEPLOY_WATCH_CALLS_MIN;
     d->watch.before.had_failures = calls.own.errors[DEPLOY_5XX] > 0;
     for (size_t i = 0; former && (e = map_each(&former->pages, &i));)
         (void)map_put(&d->pages, e->key, d);

@@ -97,6 +97,14 @@ void deploy_watch_add(struct deploy_watch *w, struct deploy_tally own, struct de
     w->watched_ms = watched_ms;
 }
 
+/* Balancers and monitors call every instance by address, so only the surplus counts. */
+bool deploy_watch_is_passed_over(const struct deploy_watch *w)
+{
+    return w->before.had_callers && w->own.calls < w->addressed.calls + DEPLOY_WATCH_CALLS_MIN &&
+           w->others.calls >= MAX(w->peers, 1) * (w->own.calls + w->own.calls / 4) +
+                                  2 * (uint64_t)DEPLOY_WATCH_CALLS_MIN;
+}
+
 static bool has_peers(const struct deploy_watch *w)
 {
     return w->others.calls >= DEPLOY_WATCH_CALLS_MIN;

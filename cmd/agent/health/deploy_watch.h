@@ -31,6 +31,7 @@ struct deploy_watch {
     struct deploy_past {
         struct deploy_tally own, known;
         bool had_stuck, had_failures; /* the second: callers may still avoid it */
+        bool had_callers;             /* by name */
         struct call_counts durations; /* of `known` */
         struct call_counts unchecked; /* the same without requests for the page of its check */
     } before;
@@ -67,5 +68,7 @@ struct deploy_tally deploy_baseline(const struct deploy_tally *all, size_t count
 /* Add the calls of the period that ends at `watched_ms`. */
 void deploy_watch_add(struct deploy_watch *w, struct deploy_tally own, struct deploy_tally others,
                       int64_t watched_ms);
+/* Do the callers that it had by name use only the other instances? */
+bool deploy_watch_is_passed_over(const struct deploy_watch *w);
 enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t watch_ms);
 struct deploy_slowness deploy_watch_slowness(const struct deploy_watch *w, int64_t watch_ms);

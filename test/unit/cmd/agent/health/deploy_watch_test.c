@@ -297,3 +297,29 @@ TEST(checks_by_a_balancer_do_not_hide_a_slow_build)
                   rows[i].is_slow ? SLOWNESS_LASTING : SLOWNESS_NONE);
     }
 }
+
+TEST(an_instance_is_passed_over_if_its_callers_use_only_the_others)
+{
+    static const struct {
+        uint64_t own, addressed, others, peers;
+        bool had_callers, is_passed_over;
+    } rows[] = {
+        {0, 0, 267, 1, true, true},    /* its callers have not learned of it */
+        {15, 15, 300, 2, true, true},  /* nor does a balancer's check hide that */
+        {0, 0, 267, 1, false, false},  /* it had the weight 0 */
+        {15, 15, 140, 9, true, false}, /* only checks arrive anywhere */
+        {0, 0, 5, 1, true, false},     /* a quiet hour */
+        {10, 0, 1000, 1, true, false}, /* some callers use it */
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct deploy_watch w = {.own.calls = rows[i].own,
+                                       .addressed.calls = rows[i].addressed,
+                                       .others.calls = rows[i].others,
+                                       .peers = rows[i].peers,
+                                       .before.had_callers = rows[i].had_callers};
+
+        if (deploy_watch_is_passed_over(&w) != rows[i].is_passed_over)
+            fail_msg("row %zu", i);
+    }
+}
