@@ -81,6 +81,22 @@ static void plan_reroute(struct conn *c, const struct admit_verdict *v)
         c->reroutes_ms = loop_now_ms(c->client.worker->loop) + REROUTE_MS;
 }
 
+/* Has its service stopped routing this caller's calls by address? If only the dialled instance has
+ * gone, a new connection would fail, so this one is kept. */
+static bool is_no_longer_routed(const struct conn *c, const struct admit_verdict *v)
+{
+    const struct connection_info *i = &c->client.info;
+    const struct listener *l = i->is_routed && v->snap ? snapshot_members(v->snap->root) : NULL;
+
+    if (!l || listener_address_route(l, &i->dialled))
+        return false;
+    for (size_t k = 0; k < l->address_route_count; k++) {
+        if (addr_eq(&l->address_routes[k].to, &i->original))
+            return false;
+    }
+    return true;
+}
+
 static void readmit(struct conn *c)
 {
     const struct admit_verdict v = admit_client(&c->client);
@@ -112,7 +128,7 @@ static void readmit(struct conn *c)
         timer_stop(&c->timer);
     /* A new connection reaches another instance, port or module. */
     if (c->state == CONN_HTTP && !c->is_outdated &&
-        (is_rerouted || misses_module(c, &v) ||
+        (is_rerouted || is_no_longer_routed(c, &v) || misses_module(c, &v) ||
          (c->client.info.kind == LISTENER_INBOUND && v.result != ADMIT_YES))) {
         c->is_outdated = true;
         conn_drain(c);

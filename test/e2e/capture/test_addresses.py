@@ -235,12 +235,13 @@ kind: DestinationRule
 metadata: {name: web}
 spec: {host: web, subsets: [{name: v1, labels: {version: v1}}]}
 """
-UNTIL_V1 = """import http.client, sys, time
+UNTIL_SERVED = """import http.client, sys, time
 kept, app = http.client.HTTPConnection(sys.argv[1], 8080), None
-while app != "v1":
+while app != sys.argv[2]:
     kept.request("GET", "/")
     answer = kept.getresponse()
     app = answer.read() and answer.headers["x-app"]
+    print(app)
     time.sleep(0.1)
 """
 NO_AUTO_MTLS = """apiVersion: mesh.istio.io/v1alpha1
@@ -330,7 +331,7 @@ def test_a_service_can_have_them_routed():
         (mesh.control.dir / "routed.yaml").write_text(service("web", 8080, routed))
         preview = mesh.control.weft("apply", "--dry-run", "-f", "routed.yaml").stdout
         assert "subset v1" in preview and "refused" not in preview, preview
-        kept = client.start("kept", PYTHON, "-c", UNTIL_V1, second.ip4)
+        kept = client.start("kept", PYTHON, "-c", UNTIL_SERVED, second.ip4, "v1")
         target = "/v1/traffic/counts?last=10m&by=route"
         wait_until(
             "the open connection is known",
@@ -338,13 +339,19 @@ def test_a_service_can_have_them_routed():
         )
         refused = mesh.apply_raw(NO_AUTO_MTLS + service("web", 8080, routed))
         assert refused.returncode == 4 and "needs enableAutoMtls" in refused.stderr
-        mesh.apply(service("web", 8080, routed) + service("raw", 8081, routed))
+        said = mesh.apply_raw(service("web", 8080, routed) + service("raw", 8081, routed))
+        assert said.returncode == 0 and "the monitor other of" in said.stderr and "monitor monitor" not in said.stderr
         refused = mesh.apply_raw(NO_AUTO_MTLS)
         assert refused.returncode == 4 and "needs enableAutoMtls" in refused.stderr
         assert kept.popen.wait(PATIENCE) == 0, kept.text()
         assert served(client, 8080) == served(client, 8080, f"[{second.ip6}]") == served(second, 8080) == {"v1"}
         assert served(client, 8080, headers=SCRAPE) == served(monitor, 8080) == served(monitor, 8081) == {"v2"}
         assert "subset v1" in mesh.control.weft("explain", "client", f"{second.ip4}:8080").stdout
+        kept = client.start("back", PYTHON, "-uc", UNTIL_SERVED, second.ip4, "v2")
+        wait_until("its connection is routed", lambda: "v1" in kept.text())
+        mesh.apply(service("web", 8080, {"weft/calls-by-address": "direct"}))
+        assert kept.popen.wait(PATIENCE) == 0, kept.text()
+        mesh.apply(service("web", 8080, routed))
         assert second.weft("drain", "raw").returncode == 0
         assert served(client, 8081) == {"v1"} and served(monitor, 8081) == {"v2"}
         for app in second.apps.values():
@@ -364,6 +371,9 @@ def test_a_service_can_have_them_routed():
         mesh.delete("Service", "web")
         assert served(client, 8080) == {None} and served(client, 8080, first.ip4) == {"v1"}
         assert f"calls to {second.ip4} are no longer routed" in mesh.control.weft("host", "remove", "v2").stderr
+        assert "no longer routed" not in first.weft("agent", "reload").stderr
+        said = first.service("raw", 8082, protocol="tcp").weft("agent", "reload").stderr
+        assert "calls to port 8081 of this host are no longer routed" in said
 
 
 def test_a_connection_from_before_the_join_is_named():

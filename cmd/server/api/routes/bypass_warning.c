@@ -99,6 +99,49 @@ static void warn(const struct api_call *c, struct change *x, const struct histor
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING, "%.*s", STR_ARG(text));
 }
 
+/* Add each name by which a list of monitors can mean a caller. */
+static void add_caller_names(const struct registry *r, struct arena *a, struct map *names)
+{
+    const struct registry_host *h;
+
+    for (size_t i = 0; (h = registry_host_each(r, &i));) {
+        size_t count;
+        const struct registry_workload *w = registry_workloads_of(r, h->id, &count);
+
+        (void)map_put(names, h->name, names);
+        for (size_t k = 0; k < count; k++) {
+            (void)map_put(names, w[k].service, names);
+            (void)map_put(names,
+                          arena_printf(a, "%.*s.%.*s", STR_ARG(w[k].service), STR_ARG(w[k].ns)),
+                          names);
+        }
+    }
+}
+
+static void warn_of_monitors(const struct api_call *c, struct change *x,
+                             const struct change_result *r)
+{
+    struct map names = {0};
+
+    for (size_t i = 0, count = 0; i < r->count; i++) {
+        const struct object *o = x->objects.items[i];
+        struct str rest = labels_get(&o->meta.annotations, STR(MONITORS_ANNOTATION)), item;
+
+        if (rest.n == 0 || r->results[i] == REVISION_UNCHANGED || change_deletes(x, i))
+            continue;
+        if (names.count == 0)
+            add_caller_names(c->server->registry, x->arena, &names);
+        while (str_next(&rest, ',', &item)) {
+            item = str_trim(item);
+            if (!map_get(&names, item) && count++ < BYPASS_WARNINGS_MAX)
+                findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
+                             "the monitor %.*s of Service %.*s is no host or service of the mesh",
+                             STR_ARG(item), STR_ARG(o->meta.name));
+        }
+    }
+    map_done(&names);
+}
+
 void bypass_warning_add(const struct api_call *c, struct change *x, const struct change_result *r)
 {
     const struct history *h = traffic_history(c->api->traffic);
@@ -106,6 +149,7 @@ void bypass_warning_add(const struct api_call *c, struct change *x, const struct
     struct map routed = {0};
     size_t count = 0;
 
+    warn_of_monitors(c, x, r);
     for (size_t i = 0; h && i < r->count; i++) {
         if (r->results[i] != REVISION_UNCHANGED && !change_deletes(x, i))
             add_services(publish_catalog(c->server->publish), x->objects.items[i], x->arena,
