@@ -172,16 +172,16 @@ static struct str find_uncovered(const struct reporting *r, size_t index, const 
 }
 
 /* If no certificate is missing, a proxy in front may have the right one, so that is no failure. */
-static void check_coverage(const struct reporting *r, size_t index, const struct map *hosts,
-                           struct flaw missing)
+static void check_coverage(const struct reporting *r, size_t index, struct str name,
+                           const struct map *hosts, struct flaw missing)
 {
     const struct str host = find_uncovered(r, index, hosts);
 
     if (host.n > 0)
         note_fault(r, missing.reason ? DERIVE_FAILING : DERIVE_INCOMPLETE,
                    arena_printf(r->a, "the listener %.*s has no certificate for %.*s%s%.*s",
-                                STR_ARG(listener_at(r->source, index)->name), STR_ARG(host),
-                                missing.reason ? ": " : "", STR_ARG(missing.message)));
+                                STR_ARG(name), STR_ARG(host), missing.reason ? ": " : "",
+                                STR_ARG(missing.message)));
 }
 
 struct listener_flaws {
@@ -212,7 +212,7 @@ static struct listener_flaws flaws_of_documents(const struct reporting *r, size_
             missing = flaw;
     }
     if (has_certificate && verdict_certificate_count(l) > 0 && !is_ordered)
-        check_coverage(r, index, &hosts, missing);
+        check_coverage(r, index, l->name, &hosts, missing);
     map_done(&hosts);
     f.resolved = f.resolved.reason ? f.resolved : missing;
     if (f.accepted.reason || !has_certificate)
