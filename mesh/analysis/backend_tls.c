@@ -57,6 +57,54 @@ static void check_service(struct world *w, const struct check *c, const struct o
     check_strict(w, c, t, hosts[0]);
 }
 
+/* The Credential of a Gateway's client certificate as "NAMESPACE/NAME", or "none". */
+static struct str client_certificate(const struct object *o, struct arena *a)
+{
+    const struct gwapi_ref *r = ((const struct gwapi_gateway *)o->spec)->tls.backend.certificate;
+
+    return r ? model_service_key(a, r->ns.n ? r->ns : o->meta.ns, r->name) : STR("none");
+}
+
+/* Return a Gateway that the host also serves, and that has another client certificate. */
+static const struct object *find_neighbour(struct world *w, const struct object *o, struct str host)
+{
+    const struct str own = client_certificate(o, &w->scratch);
+    struct selection s =
+        workloads_select(w, (struct workload_query){.roles = ROLE_OF_GATEWAY, .host = host});
+
+    for (const struct known_workload *x; (x = selection_next(&s));) {
+        const struct str name = labels_get(&x->labels, STR(GWAPI_GATEWAY_LABEL));
+        const struct object *other =
+            name.n ? world_find(w, KIND_KUBERNETES_GATEWAY, x->ns, name) : NULL;
+
+        if (other && !str_eq(client_certificate(other, &w->scratch), own))
+            return other;
+    }
+    return NULL;
+}
+
+/* The gateways of a host share its connections to a backend. */
+static void check_neighbours(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct labels labels = {&(struct label){STR(GWAPI_GATEWAY_LABEL), o->meta.name}, 1};
+    struct selection s = workloads_select(
+        w, (struct workload_query){.roles = ROLE_OF_GATEWAY, .ns = o->meta.ns, .labels = &labels});
+
+    for (const struct known_workload *x; (x = selection_next(&s));) {
+        const struct object *other = x->host.n ? find_neighbour(w, o, x->host) : NULL;
+
+        if (!other)
+            continue;
+        UNSAFE(c, FIND_SELECTOR_CONFLICT, NULL,
+               "the host %.*s also serves the Gateway %.*s/%.*s, whose tls.backend differs, and "
+               "would show one certificate for both",
+               STR_ARG(x->host), STR_ARG(other->meta.ns), STR_ARG(other->meta.name))
+            ->hint =
+            STR("give both the same clientCertificateRef, or serve them on separate hosts");
+        return;
+    }
+}
+
 void backend_tls_check(struct world *w, const struct check *c, const struct object *o)
 {
     const struct derivation *d = w->index->derivation;
@@ -68,6 +116,8 @@ void backend_tls_check(struct world *w, const struct check *c, const struct obje
     v = backend_tls_judge(d, o, c->f->arena);
     if (v.flaw.reason && !world_is_partial(w))
         warn_of_flaw(c, &v);
+    if (o->meta.kind->id == KIND_KUBERNETES_GATEWAY)
+        check_neighbours(w, c, o);
     if (v.rival)
         WARN_AS(c, FIND_ROUTE_CONFLICT, NULL, "the older %.*s has the same target, and applies",
                 STR_ARG(object_label(&w->scratch, &v.rival->meta)));

@@ -9,6 +9,7 @@
 #include "mesh/base/bounded.h"
 #include "mesh/catalog/host_grants.h"
 #include "mesh/expr/match.h"
+#include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/gateway_api.h"
@@ -248,12 +249,43 @@ static void check_service(const struct confine_review *r, const char *field,
         require_own_service(r, field, hosts[i]);
 }
 
+/* Return a policy that refuses calls to the services of all namespaces, or NULL. */
+static const struct object *find_root_denial(const struct root_documents *d)
+{
+    for (size_t i = 0; i < d->count; i++) {
+        const struct object *o = d->objects[i];
+        const struct authorization_policy *p = o->spec;
+
+        if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p &&
+            str_eq(o->meta.ns, d->root_namespace) && p->action == AUTHZ_DENY &&
+            p->target.selector.labels.count == 0 && !policy_target_at(&p->target, 0) &&
+            !authorization_is_dry_run(o))
+            return o;
+    }
+    return NULL;
+}
+
+/* The policy replaces the mesh's TLS, so a service's agent no longer knows the gateway. */
 void review_check_backend_policy(struct confine_review *r)
 {
     const struct gwapi_tls_policy *p = r->object->spec;
+    struct arena *a = &r->editor->arena;
+    const struct object *denial;
+    bool is_in_mesh = false;
 
-    for (size_t i = 0; i < p->targets_count; i++)
+    for (size_t i = 0; i < p->targets_count; i++) {
+        const struct service_entry *e = entry_of(r, &p->targets[i]);
+
         check_service(r, "targetRef", &p->targets[i], true);
+        is_in_mesh |=
+            !gwapi_parent_is_entry(&p->targets[i]) || (e && e->location == LOCATION_MESH_INTERNAL);
+    }
+    denial = is_in_mesh ? find_root_denial(&r->editor->root) : NULL;
+    if (denial)
+        review_refuse(r, STR("its TLS"),
+                      arena_printf(a, "hides the gateway's identity and requests from %.*s",
+                                   STR_ARG(object_label(a, &denial->meta)))
+                          .p);
 }
 
 /* Do callers of other namespaces obey it for this parent? A route for a Service of another

@@ -278,6 +278,16 @@ def test_what_stays_within_the_namespace_is_allowed(mesh):
     assert not [r for r in results if r[1] != 200]
 
 
+def test_tls_to_a_backend_does_not_evade_a_denial_of_the_root_namespace(mesh):
+    policy = gw.document("BackendTLSPolicy", "shop/x", {"targetRefs": [{"name": "web"}], "validation": BY_SYSTEM})
+    spec = {"action": "DENY", "rules": [{"from": [{"source": {"namespaces": ["bank"]}}]}]}
+    for target, wanted in ({"selector": {"matchLabels": {"istio": "ingressgateway"}}}, 200), ({}, 403):
+        mesh.apply(json.dumps(doc("AuthorizationPolicy", {**spec, **target}, "istio-system", name="denial")))
+        status, text = call(mesh, "POST", "/v1/apply?dryRun", policy)
+        assert mesh.control.weft("delete", "authorizationpolicy/denial", "-n", "istio-system").returncode == 0
+        assert status == wanted and (status == 200 or "istio-system/denial" in text), text
+
+
 def test_private_documents_and_scoped_gateways_take_no_traffic_from_others(mesh):
     addresses = [mesh["vault"].ip4, mesh["teller"].resolve(VAULT)[0]]
     documents = [

@@ -106,6 +106,23 @@ def test_a_backend_is_called_with_the_tls_of_its_policy_or_not_at_all(m):
     expect(m, "http://shop.test/vault", "503")
 
 
+def test_the_gateways_of_a_host_need_the_same_client_certificate():
+    def showing(name, port, credential):
+        one = gateway(f"infra/{name}", listener(port))
+        one["spec"]["tls"] = {"backend": {"clientCertificateRef": {"name": credential}}}
+        return one
+
+    with Mesh() as m:
+        m.server()
+        edge = m.host("edge").service("a", 0, kind="gateway", namespace="infra")
+        edge.service("b", 0, kind="gateway", namespace="infra").join(services="infra/a,infra/b")
+        m.wait_synced()
+        apply(m, showing("a", 80, "own"))
+        for other in showing("b", 81, "other"), gateway("infra/b", listener(81)):
+            assert "whose tls.backend differs" in apply(m, other, code=4)
+        apply(m, showing("b", 81, "own"), showing("elsewhere", 82, "other"))
+
+
 @pytest.mark.with_envoy
 def test_a_host_name_without_a_dot_is_served_by_each_protocol(m):
     ends = {"hostname": "wiki", "tls": {"certificateRefs": [{"name": "wiki"}]}}
