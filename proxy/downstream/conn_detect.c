@@ -259,6 +259,7 @@ enum conn_state conn_on_header(struct conn *c)
     bytes_drop(&c->first, used);
     c->has_header = true;
     c->client.info.balancer = c->peer;
+    c->client.info.has_tls_to_balancer = proxy_header_has_tls(text, used);
     return CONN_ACCEPT;
 }
 

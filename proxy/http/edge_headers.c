@@ -106,9 +106,15 @@ static bool has_other_separator(struct str name)
     return str_has(name, '_') || str_has(name, '.');
 }
 
+bool edge_writes_header(struct str name)
+{
+    return str_eq(name, STR("x-real-ip")) || str_eq(name, STR("x-forwarded-host")) ||
+           str_eq(name, STR("forwarded"));
+}
+
 static bool is_refused(const struct listener *l, bool is_first, bool is_grpc, struct str name)
 {
-    if (is_first && edge_is_forwarding_header(name))
+    if ((is_first && edge_is_forwarding_header(name)) || edge_writes_header(name))
         return true;
     if (!has_other_separator(name))
         return false;
@@ -172,9 +178,7 @@ void edge_drop_forwarded(struct http_head *h, const struct http_head *written, s
     struct str own;
     size_t kept = 0;
 
-    if ((!str_eq(name, STR("x-real-ip")) && !str_eq(name, STR("x-forwarded-host")) &&
-         !str_eq(name, STR("forwarded"))) ||
-        !http_get(written, name, &own))
+    if (!edge_writes_header(name) || !http_get(written, name, &own))
         return;
     for (size_t i = 0; i < h->count; i++) {
         if (!str_eq(h->fields[i].name, name) || h->fields[i].value.p != own.p)

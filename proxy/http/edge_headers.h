@@ -56,6 +56,8 @@ extern const struct str edge_forwarding_headers[];
 
 /* Is it a header in which proxies name the client, or the host and scheme that it asked for? */
 bool edge_is_forwarding_header(struct str name);
+/* Is it one of edge_add_forwarded? Proxies pass these on unchecked, so none is believed. */
+bool edge_writes_header(struct str name);
 /* Remove the headers that the gateway's clients may not send. A gRPC call keeps those with '_'. */
 void edge_drop_headers(const struct listener *l, const struct addr *peer, bool is_grpc,
                        struct http_head *h);

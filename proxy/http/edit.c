@@ -45,18 +45,11 @@ static void edit(const struct stream_info *s, const struct header_edits *e,
     }
 }
 
-/* Is it a gateway that has written the headers about the client, and not a proxy before it? */
-static bool has_named_client(const struct stream_info *s)
-{
-    return s->client->kind == LISTENER_GATEWAY &&
-           !edge_trusts_peer(s->listener, &s->client->remote);
-}
-
 /* Edit a request. A header that is removed or set must not arrive in another spelling. */
 static void edit_request_headers(const struct stream_info *s, const struct header_edits *e,
                                  struct http_head *h)
 {
-    const bool has_written = e->add_count > 0 && has_named_client(s);
+    const bool has_written = e->add_count > 0 && s->client->kind == LISTENER_GATEWAY;
 
     for (size_t i = 0; i < e->remove_count; i++)
         edge_drop_spellings_of(h, e->remove[i]);
@@ -142,7 +135,7 @@ enum outcome edit_request(const struct stream_info *s, const struct route *route
             wanted = &target->authority;
     }
     edit_request_headers(s, &route->request, h);
-    if (route_edits_requests(route, target) && has_named_client(s))
+    if (route_edits_requests(route, target) && s->client->kind == LISTENER_GATEWAY)
         route_align_forwarded(route, target, h);
     authority = header_value(s, wanted);
     if (authority.n) {

@@ -189,21 +189,25 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
         set_remote(x, h, true);
     else if (!at_edge && names_client(h))
         judge_named_client(x, h);
-    if (!is_believed || !get_scheme(h, &value))
+    if (!is_believed || !get_scheme(h, &value)) {
+        if (c->has_tls_to_balancer && !x->info.listener->takes_any_balancer) {
+            is_https = true;
+            h->scheme = STR("https");
+        }
         http_set(h, STR("x-forwarded-proto"), is_https ? STR("https") : STR("http"));
-    /* HTTP/1 has no other field for the original scheme */
-    else if (at_edge || h->version < 20)
+    } else if (at_edge || h->version < 20) { /* HTTP/1 has no other field for the original scheme */
+        is_https = str_eq(value, STR("https"));
         h->scheme = value;
+    }
     if (x->snap->root->headers.forwarded_port && c->original.port &&
         (!is_believed || !http_get(h, STR("x-forwarded-port"), &value)))
         http_set(h, STR("x-forwarded-port"), str_of_uint(c->original.port, port));
     if (!at_edge)
         return;
     append_forwarded_for(x, h, addr_format_ip(&c->remote, ip));
-    if (!edge_trusts_peer(x->info.listener, &c->remote))
-        edge_add_forwarded(h, str_from(ip), is_https);
     if (x->info.remote.family)
         addr_format_ip(&x->info.remote, ip);
+    edge_add_forwarded(h, str_from(ip), is_https);
     http_remove_alike(h, STR(EXTERNAL_ADDRESS));
     http_add(h, STR(EXTERNAL_ADDRESS), str_from(ip));
 }

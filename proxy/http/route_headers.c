@@ -15,13 +15,18 @@ static bool has_edit(const struct header_edit *list, size_t count, struct str na
     return false;
 }
 
-bool edits_name(const struct header_edits *e, struct str name)
+static bool replaces(const struct header_edits *e, struct str name)
 {
     for (size_t i = 0; i < e->remove_count; i++) {
         if (str_eq(e->remove[i], name))
             return true;
     }
-    return has_edit(e->set, e->set_count, name) || has_edit(e->add, e->add_count, name);
+    return has_edit(e->set, e->set_count, name);
+}
+
+bool edits_name(const struct header_edits *e, struct str name)
+{
+    return replaces(e, name) || has_edit(e->add, e->add_count, name);
 }
 
 static struct str first_element(struct str list)
@@ -88,14 +93,18 @@ static struct str forwarded_of(const struct http_head *h, struct str client)
 void route_align_forwarded(const struct route *r, const struct weighted_cluster *to,
                            struct http_head *h)
 {
-    const bool edits_for = route_edits_request(r, to, FORWARDED_FOR);
+    /* A list that is only added to may still begin with what a visitor has sent. */
+    const bool edits_for =
+        replaces(&r->request, FORWARDED_FOR) || (to && replaces(&to->request, FORWARDED_FOR));
     const bool edits_ip = route_edits_request(r, to, REAL_IP);
     struct str client;
 
     if (!edits_for && !edits_ip && !route_edits_request(r, to, FORWARDED_HOST) &&
         !route_edits_request(r, to, FORWARDED_PROTO))
         return;
-    client = value_of(h, !edits_for && http_count(h, REAL_IP) > 0 ? REAL_IP : FORWARDED_FOR);
+    client = value_of(h, edits_for ? FORWARDED_FOR : REAL_IP);
+    if (!edits_for && client.n == 0)
+        client = value_of(h, STR("x-envoy-external-address"));
     if (edits_for && !edits_ip)
         replace(h, REAL_IP, forwarded_address(client));
     if (!route_edits_request(r, to, FORWARDED))

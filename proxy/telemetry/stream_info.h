@@ -51,6 +51,7 @@ struct connection_info {
     const char *tls_version, *tls_cipher; /* NULL: no TLS */
     enum partner partner;                 /* if it is one, peer_uri and peer are not the mesh's */
     bool is_mutual, is_tls;               /* identity proven; a TLS session of ours */
+    bool has_tls_to_balancer;             /* the PROXY header says so */
     bool is_routed;                       /* its Service has replaced `dialled`, not a header */
     bool is_by_address;                   /* inbound: an agent has relayed a call by address */
     bool has_bound_source;                /* a program of this host has chosen its address */

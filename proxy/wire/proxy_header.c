@@ -6,6 +6,8 @@
 #define SIGNATURE "\r\n\r\n\0\r\nQUIT\n"
 #define SIGNATURE_BYTES 12u
 #define BINARY_HEAD     16u
+#define TLV_HEAD        3u
+#define TLV_CLIENT_SSL  1u /* in the first byte of PROXY_HEADER_TLV_SSL */
 #define TEXT_MAX        107u /* with CR LF, as the specification has it */
 
 /* ---- reading ---- */
@@ -104,6 +106,24 @@ enum proxy_header_verdict proxy_header_parse(const uint8_t *p, size_t n, size_t 
     if (memcmp(p, "PROXY ", MIN(n, (size_t)6)) == 0)
         return n < 6 ? PROXY_HEADER_MORE : parse_text(p, n, used, from, to);
     return PROXY_HEADER_BAD;
+}
+
+bool proxy_header_has_tls(const uint8_t *p, size_t n)
+{
+    size_t at;
+
+    if (n < BINARY_HEAD || p[12] != 0x21 || (p[13] != 0x11 && p[13] != 0x21) ||
+        memcmp(p, SIGNATURE, SIGNATURE_BYTES) != 0)
+        return false;
+    at = BINARY_HEAD + 2 * (p[13] == 0x21 ? 16u : 4u) + 4;
+    while (at + TLV_HEAD < n) {
+        const size_t length = (size_t)p[at + 1] << 8 | p[at + 2];
+
+        if (p[at] == PROXY_HEADER_TLV_SSL)
+            return length > 0 && length <= n - at - TLV_HEAD && (p[at + TLV_HEAD] & TLV_CLIENT_SSL);
+        at += TLV_HEAD + length;
+    }
+    return false;
 }
 
 /* ---- writing ---- */

@@ -35,6 +35,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     CHECK(half.verdict == PROXY_HEADER_MORE || half.verdict == all.verdict);
     CHECK(all.verdict != PROXY_HEADER_MORE || size < PROXY_HEADER_MAX);
+    if (proxy_header_has_tls(data, all.verdict == PROXY_HEADER_WHOLE ? all.used : size))
+        CHECK(all.verdict != PROXY_HEADER_WHOLE || all.from.family);
     if (all.verdict != PROXY_HEADER_WHOLE) {
         CHECK(!all.from.family && !all.to.family);
         return 0;

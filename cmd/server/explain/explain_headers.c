@@ -49,6 +49,8 @@ static const char *reason_of_drop(const struct listener *l, struct str name)
 {
     if (login_is_header(l, name))
         return "only an authorizer may set it";
+    if (edge_writes_header(name))
+        return "the gateway writes it";
     if (edge_is_forwarding_header(name))
         return "only a trusted proxy may send it";
     if (str_has(name, '_') && !l->takes_underscores)
@@ -58,7 +60,9 @@ static const char *reason_of_drop(const struct listener *l, struct str name)
 
 void explain_edge_headers(struct explanation *e, const struct listener *l, const struct addr *from)
 {
+    const bool is_trusted = edge_trusts_peer(l, from);
     struct http_head *h = &e->stream.in_head, sent;
+    struct addr client = {0};
     char ip[ADDR_TEXT_MAX];
     struct str value;
 
@@ -74,12 +78,16 @@ void explain_edge_headers(struct explanation *e, const struct listener *l, const
                              arena_printf(e->a, "the client's %.*s is dropped: %s",
                                           STR_ARG(f->name), reason_of_drop(l, f->name)));
     }
-    explain_set_scheme(e, h->scheme, edge_trusts_peer(l, from));
-    if (edge_trusts_peer(l, from))
-        return;
-    value = from->family ? str_from(addr_format_ip(from, ip)) : STR("unknown");
-    http_add(h, STR("x-forwarded-for"), value);
-    edge_add_forwarded(h, value, l->tls != NULL);
+    explain_set_scheme(e, h->scheme, is_trusted);
+    if (is_trusted)
+        client = edge_forwarded_client(l, http_list(h, STR("x-forwarded-for"), false, e->a),
+                                       l->trusted_hops);
+    if (!client.family)
+        client = *from;
+    value = client.family ? str_from(addr_format_ip(&client, ip)) : STR("unknown");
+    if (!is_trusted)
+        http_add(h, STR("x-forwarded-for"), value);
+    edge_add_forwarded(h, value, is_trusted ? str_eq(h->scheme, STR("https")) : l->tls != NULL);
 }
 
 bool explain_body(struct explanation *e, const struct route *r, const struct http_head *h)

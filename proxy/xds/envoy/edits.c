@@ -135,7 +135,7 @@ static struct msg forwarded_parameters(struct arena *a, const struct route *r)
     return all;
 }
 
-/* Policies may read x-real-ip, so the route changes it. It cannot spare that of a trusted proxy. */
+/* Policies may read x-real-ip, so the route changes it. */
 static void align_forwarded(struct translator *t, struct msg m, const struct route *r)
 {
     const struct msg parameters = forwarded_parameters(m.arena, r);
@@ -144,8 +144,7 @@ static void align_forwarded(struct translator *t, struct msg m, const struct rou
     if (parameters.node->count > 0)
         msg_put(msg_entry(msg_at(m, "metadata.filter_metadata"), STR(ENVOY_LUA_METADATA)),
                 "forwarded", parameters.node);
-    if (t->listener->trusted_hops > 0 || edits_name(&r->request, REAL_IP) ||
-        !find_fixed(r, FORWARDED_FOR, &value))
+    if (edits_name(&r->request, REAL_IP) || !find_fixed(r, FORWARDED_FOR, &value))
         return;
     if (forwarded_address(value).n > 0)
         envoy_header_value(t, add_edit(m, "request_headers_to_add[]"), REAL_IP,

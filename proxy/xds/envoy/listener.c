@@ -7,6 +7,7 @@
 #include "mesh/snapshot/refusals.h"
 #include "proxy/http/edge_headers.h"
 #include "proxy/http/route.h"
+#include "proxy/wire/proxy_header.h"
 
 #define SILENCE_MS                                                                                 \
     1000 /* for the first bytes, where the server may speak first and MeshConfig gives no time */
@@ -290,9 +291,16 @@ static void add_listener_filters(const struct translator *t, struct msg m, const
     bool takes_silence =
         l->kind != LISTENER_GATEWAY && l->mtls != MTLS_STRICT && l->protocol != APP_HTTP;
 
-    if (l->takes_proxy_header)
-        msg_extension(m, "listener_filters[]", "envoy.filters.listener.proxy_protocol",
-                      MSG_PROXY_PROTOCOL);
+    if (l->takes_proxy_header) {
+        const struct msg rule =
+            msg_at(msg_extension(m, "listener_filters[]", "envoy.filters.listener.proxy_protocol",
+                                 MSG_PROXY_PROTOCOL),
+                   "rules[]");
+
+        msg_uint(rule, "tlv_type", PROXY_HEADER_TLV_SSL); /* for screen.c */
+        msg_word(rule, "on_tlv_present.metadata_namespace", ENVOY_METADATA);
+        msg_word(rule, "on_tlv_present.key", "ssl");
+    }
     if (looks_for_tls)
         msg_extension(m, "listener_filters[]", "envoy.filters.listener.tls_inspector",
                       MSG_TLS_INSPECTOR);

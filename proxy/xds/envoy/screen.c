@@ -102,7 +102,7 @@ static const char addresses_code[] =
     "    ips[#ips + 1] = item:match('^%[([%x:.]+)%]') or item:match('^%d+%.%d+%.%d+%.%d+') or\n"
     "                    item:match('^%x*:[%x:.]+$') or false\n"
     "  end\n"
-    "  if not (ips[#ips] and is_proxy(ips[#ips])) then return end\n"
+    "  if not (ips[#ips] and (trusts_all or is_proxy(ips[#ips]))) then return end\n"
     "  if hops > 0 then return ips[#ips - hops] end\n"
     "  for i = #ips - 1, 1, -1 do\n"
     "    client = ips[i] or client\n"
@@ -165,12 +165,11 @@ static const char headers_code[] =
     "end\n"
     "local function add_forwarded(headers, ip)\n"
     "  local host, proto = headers:get(':authority') or '', headers:get('x-forwarded-proto')\n"
-    "  headers:add('x-forwarded-for', ip)\n"
-    "  headers:add('x-real-ip', ip)\n"
-    "  headers:add('x-forwarded-host', host)\n"
+    "  headers:replace('x-real-ip', ip)\n"
+    "  headers:replace('x-forwarded-host', host)\n"
     "  if ip:find(':') then ip = '\"[' .. ip .. ']\"' end\n"
     "  if host:find(':') then host = '\"' .. host .. '\"' end\n"
-    "  headers:add('forwarded', 'for=' .. ip .. ';host=' .. host .. ';proto=' .. proto)\n"
+    "  headers:replace('forwarded', 'for=' .. ip .. ';host=' .. host .. ';proto=' .. proto)\n"
     "end\n";
 
 static const char main_code[] =
@@ -197,6 +196,10 @@ static const char main_code[] =
     "  if info.drainConnectionUponCompletion then info:drainConnectionUponCompletion() end\n"
     "  return true\n"
     "end\n"
+    "local function has_tls_to_balancer(h)\n"
+    "  local tlvs = h:connectionStreamInfo():dynamicMetadata():get('" ENVOY_METADATA "')\n"
+    "  return ((tlvs and tlvs.ssl or ''):byte() or 0) % 2 == 1\n"
+    "end\n"
     "local function screen(h)\n"
     "  local headers = h:headers()\n"
     "  local path = (headers:get(':path') or ''):match('^[^?#]*')\n"
@@ -217,9 +220,14 @@ static const char main_code[] =
     "  if not (headers:get('x-forwarded-proto') or ''):find('^https?$') then\n"
     "    headers:replace('x-forwarded-proto', is_tls and 'https' or 'http')\n"
     "  end\n"
+    "  if has_balancer and is_first and has_tls_to_balancer(h) then\n"
+    "    headers:replace('x-forwarded-proto', 'https')\n"
+    "  end\n"
     "  for _, s in ipairs(schemes) do spell_scheme(headers, s[1], s[2]) end\n"
-    "  if ip and is_first then add_forwarded(headers, ip) end\n"
-    "  if ip and is_first and align_forwarded then align_forwarded(h) end\n"
+    "  if ip and is_first then headers:add('x-forwarded-for', ip) end\n"
+    "  if ip and not is_first then ip = client_behind(forwarded or '') or ip end\n"
+    "  if ip then add_forwarded(headers, ip) end\n"
+    "  if ip and align_forwarded then align_forwarded(h) end\n"
     "  if reads_host then read_host(note, headers:get(':authority') or '') end\n"
     "  if method:find('%l') then note(':method', {method:upper()}) end\n"
     "  if tls then note('" ENVOY_PEER "', tls:uriSanPeerCertificate()[1] or '') end\n"
@@ -337,6 +345,7 @@ static void add_forged_headers(struct translator *t, struct buf *b, const struct
 
     add_flag(b, "is_gateway", is_gateway);
     add_flag(b, "is_tls", l->tls);
+    add_flag(b, "has_balancer", l->takes_proxy_header && !l->takes_any_balancer);
     add_flag(b, "drops_dots", is_gateway && l->underscores_by_default && l->authorizer_count > 0);
     add_all_edited(b, l);
     add_set(b, "forwarding", edge_forwarding_headers);

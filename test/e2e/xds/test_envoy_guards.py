@@ -233,9 +233,12 @@ def test_hops_count_only_for_a_listed_proxy(m, clean, is_listed):
     topology = {"defaultConfig": {"gatewayTopology": {"trustedProxies": proxies, "numTrustedProxies": 1}}}
     m.apply(plain_gateway() + document("MeshConfig", "default", topology))
     client = "192.0.2.1" if is_listed else m["visitor"].ip4
+    forged = ["x-real-ip: forged", "x-forwarded-host: forged", "forwarded: forged"] * 2
     for edge in GATEWAYS:
-        seen = dict(json.loads(ask(m, edge, 80, fields=["x-forwarded-for: 192.0.2.1"])[1])["headers"])
+        seen = dict(json.loads(ask(m, edge, 80, fields=["x-forwarded-for: 192.0.2.1", *forged])[1])["headers"])
         assert (seen["x-envoy-external-address"], seen["x-forwarded-for"].split(",")[0]) == (client, client), edge
+        assert (seen["x-real-ip"], seen["forwarded"]) == (client, f"for={client};host=a.test;proto=http"), edge
+        assert seen["x-forwarded-host"] == "a.test", edge
 
 
 @pytest.mark.parametrize("field", ["namespaces", "principals", "trustDomains"])
@@ -281,6 +284,21 @@ def test_only_a_listed_proxy_may_send_the_proxy_header(m, clean, is_listed):
         except ConnectionError:
             status = None
         assert status == (200 if is_listed else None), edge
+
+
+@pytest.mark.parametrize("edge", GATEWAYS)
+def test_the_proxy_header_says_whether_the_client_has_used_tls(m, clean, edge):
+    topology = {"defaultConfig": {"gatewayTopology": {"trustedProxies": [m["visitor"].ip4], "proxyProtocol": {}}}}
+    server = {"port": {"number": 80, "name": "p", "protocol": "HTTP"}, "hosts": ["*"], "tls": {"httpsRedirect": True}}
+    moved = document("Gateway", "plain", {"selector": {"istio": "ingressgateway"}, "servers": [server]})
+    m.apply(plain_gateway() + document("MeshConfig", "default", topology))
+    m.apply(moved)
+    for ssl_tlv, wanted in (b"\x20\0\5\1\0\0\0\0", 200), (b"\x20\0\5\0\0\0\0\1", 301), (b"", 301):
+        rest = bytes([192, 0, 2, 7, 192, 0, 2, 1, 17, 17, 1, 187]) + ssl_tlv
+        with connect(m["visitor"], (m[edge].ip4, 80)) as connection:
+            connection.sendall(b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0" + bytes([len(rest)]) + rest)
+            status, body = exchange(connection, "/", "a.test", ["x-forwarded-proto: https"])
+        assert status == wanted and (status == 301 or b"for=192.0.2.7;host=a.test;proto=https" in body), ssl_tlv
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ TEST(a_trusted_proxy_is_believed_but_not_in_another_spelling)
     CHECK_INT(gateway_get(&g, "/", FORGED "X_Forwarded_For: a\r\nx_envoy_internal: true\r\n"), 200);
     CHECK_TEXT(gateway_forwarded(&g, "x-forwarded-for"), "192.0.2.66,127.0.0.1");
     CHECK_TEXT(gateway_forwarded(&g, "x-real-ip"), "192.0.2.66");
-    CHECK_TEXT(gateway_forwarded(&g, "x-forwarded-host"), "bank.test");
+    CHECK_TEXT(gateway_forwarded(&g, "x-forwarded-proto"), "https");
     CHECK_TEXT(gateway_forwarded(&g, "x_forwarded_for"), "-");
     CHECK_TEXT(gateway_forwarded(&g, "x_envoy_internal"), "-");
     gateway_stop(&g);
@@ -61,19 +61,42 @@ TEST(a_trusted_proxy_is_believed_but_not_in_another_spelling)
 TEST(only_listed_proxies_are_believed)
 {
     static const char *const rows[][3] = {
-        {TRUSTS("trustedProxies: [10.0.0.0/8]"), "127.0.0.1", "www.test"},
-        {TRUSTS("trustedProxies: [10.0.0.0/8], numTrustedProxies: 1"), "127.0.0.1", "www.test"},
-        {TRUSTS("trustedProxies: [127.0.0.1]"), "10.0.0.1", "bank.test"},
-        {TRUSTS("trustedProxies: [127.0.0.1, 10.0.0.0/8]"), "192.0.2.7", "bank.test"},
-        {TRUSTS("trustedProxies: [127.0.0.1], numTrustedProxies: 3"), "192.0.2.66", "bank.test"},
+        {TRUSTS("trustedProxies: [10.0.0.0/8]"), "127.0.0.1", "http"},
+        {TRUSTS("trustedProxies: [10.0.0.0/8], numTrustedProxies: 1"), "127.0.0.1", "http"},
+        {TRUSTS("trustedProxies: [127.0.0.1]"), "10.0.0.1", "https"},
+        {TRUSTS("trustedProxies: [127.0.0.1, 10.0.0.0/8]"), "192.0.2.7", "https"},
+        {TRUSTS("trustedProxies: [127.0.0.1], numTrustedProxies: 3"), "192.0.2.66", "https"},
     };
+    char wanted[128];
 
     gateway_start(&g, ORIGIN_HTTP);
     for (size_t i = 0; i < COUNT(rows); i++) {
         gateway_apply(&g, rows[i][0]);
         CHECK_INT(gateway_get(&g, "/", FORGED "X-Forwarded-For: 192.0.2.7:80, 10.0.0.1\r\n"), 200);
         CHECK_TEXT(gateway_forwarded(&g, "x-envoy-external-address"), rows[i][1]);
-        CHECK_TEXT(gateway_forwarded(&g, "x-forwarded-host"), rows[i][2]);
+        CHECK_TEXT(gateway_forwarded(&g, "x-forwarded-proto"), rows[i][2]);
+        CHECK_TEXT(gateway_forwarded(&g, "x-real-ip"), rows[i][1]);
+        CHECK_TEXT(gateway_forwarded(&g, "x-forwarded-host"), "www.test");
+        snprintf(wanted, sizeof(wanted), "for=%s;host=www.test;proto=%s", rows[i][1], rows[i][2]);
+        CHECK_TEXT(gateway_forwarded(&g, "forwarded"), wanted);
+    }
+    gateway_stop(&g);
+}
+
+TEST(no_edit_of_a_route_brings_a_forged_address_back)
+{
+#define EDITS(edits) ROUTES("{" TO_WEB ", headers: {request: {" edits "}}}") TRUSTS_ONE
+    static const char *const rows[] = {
+        EDITS("set: {x-forwarded-proto: http}"),
+        EDITS("set: {x-forwarded-proto: http}, add: {x-forwarded-for: 10.0.0.1}"),
+        EDITS("set: {x-forwarded-proto: http}, remove: [x-real-ip]"),
+    };
+
+    gateway_start(&g, ORIGIN_HTTP);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        gateway_apply(&g, rows[i]);
+        CHECK_INT(gateway_get(&g, "/", FORGED "X-Forwarded-For: 192.0.2.7\r\n"), 200);
+        CHECK_TEXT(gateway_forwarded(&g, "forwarded"), "for=192.0.2.7;host=www.test;proto=http");
     }
     gateway_stop(&g);
 }

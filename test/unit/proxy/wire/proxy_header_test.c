@@ -100,3 +100,26 @@ TEST(addresses_of_two_families_are_not_told)
     CHECK_STR(proxy_header_text(&from, &to, out), "PROXY UNKNOWN\r\n");
     CHECK_INT(proxy_header_binary(&from, &to, out).n, 16);
 }
+
+TEST(only_the_ssl_extension_says_that_the_client_has_used_tls)
+{
+#define IPV4 "\x21\x11\0\0" "aaaabbbbccdd"
+#define SSL  "\x20\0\5\1\0\0\0\0"
+    const struct {
+        struct str header;
+        bool has_tls;
+    } rows[] = {
+        {STR(V2 IPV4 SSL), true},
+        {STR(V2 IPV4 "\1\0\2h2" SSL), true},
+        {STR(V2 "\x21\x21\0\0" "aaaaaaaaaaaaaaaabbbbbbbbbbbbbbbbccdd" SSL), true},
+        {STR(V2 IPV4), false},
+        {STR(V2 IPV4 "\x20\0\5\0\0\0\0\1"), false},
+        {STR(V2 IPV4 "\2\0\x08" SSL), false}, /* within a name that the client has chosen */
+        {STR(V2 IPV4 "\x20\0\5\1"), false},
+        {STR(V2 IPV4 "\x20\0\0\1"), false},
+        {STR("PROXY UNKNOWN\r\n"), false},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++)
+        CHECK_INT(proxy_header_has_tls((const uint8_t *)rows[i].header.p, rows[i].header.n), rows[i].has_tls);
+}
