@@ -260,6 +260,8 @@ void call_table_count(uint64_t n[COUNTERS], const struct record *r)
 {
     enum call_result result = record_result(r);
 
+    if (r->is_abandoned)
+        return;
     n[COUNTER_CALLS]++;
     if (result != CALL_SERVED) {
         n[COUNTER_FAILED] += result == CALL_FAILED;
@@ -278,13 +280,13 @@ void call_table_count(uint64_t n[COUNTERS], const struct record *r)
     }
     if (!r->is_timed)
         return;
-    n[COUNTER_SUM_MS] += r->duration_ms;
-    n[COUNTER_LATENCY + latency_bucket(r->duration_ms)]++;
+    n[COUNTER_SUM_MS] += record_latency_ms(r);
+    n[COUNTER_LATENCY + latency_bucket(record_latency_ms(r))]++;
 }
 
 void call_table_add_ended(struct call_table *t, const struct record *r, const struct stream_info *s)
 {
-    if (r->outcome != OUTCOME_SNIFF_EOF)
+    if (r->outcome != OUTCOME_SNIFF_EOF && !r->is_abandoned)
         call_table_count(counters_of(t, r, s, 0), r);
 }
 
@@ -302,7 +304,7 @@ void call_table_add_retried(struct call_table *t, const struct record *r,
 bool call_table_add_waiting(struct call_table *t, const struct record *r,
                             const struct stream_info *s)
 {
-    int64_t waited_ms = s->stalled_ms > 0 ? s->ended_ms - s->stalled_ms : r->duration_ms;
+    int64_t waited_ms = s->stalled_ms > 0 ? s->ended_ms - s->stalled_ms : record_latency_ms(r);
     uint64_t *n = counters_of(t, r, s, call_stuck_age(waited_ms));
 
     n[COUNTER_WAITING]++;

@@ -38,6 +38,7 @@ struct record {
     uint64_t bytes_received, bytes_sent;
     struct addr caller, endpoint;               /* family 0: none */
     uint32_t duration_ms, sent_ms, answered_ms; /* RECORD_NEVER: it did not happen */
+    uint32_t upload_ms; /* the part of the duration until the request ended */
     uint32_t flags, status, tries;
     int16_t grpc_status; /* -1: none */
     uint8_t outcome;
@@ -46,6 +47,7 @@ struct record {
     bool is_mutual;  /* identities were proven between the two agents */
     bool is_timed;   /* its duration is a latency: it is a request, and no stream */
     bool has_failed;
+    bool is_abandoned;      /* the client still owed a part of its request; it is not counted */
     bool was_mtls_disabled; /* at the inbound port, when the connection began */
     bool is_direct;         /* as in struct connection_info */
     bool is_gateway;
@@ -69,6 +71,11 @@ size_t record_bytes(const struct record *r); /* that are in use */
 static inline int64_t record_end_ms(const struct record *r)
 {
     return r->started_wall_ms + r->duration_ms;
+}
+
+static inline uint32_t record_latency_ms(const struct record *r)
+{
+    return r->duration_ms - r->upload_ms;
 }
 
 /* A kind of call (call_kinds.h) has the destination that the client asked for, before any rule: the

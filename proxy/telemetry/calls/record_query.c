@@ -393,7 +393,7 @@ static void count_one(void *arg, const struct record *r)
     t = find_traffic(s, r);
     t->requests++;
     t->failed += record_result(r) == CALL_FAILED;
-    t->latency[latency_bucket(r->duration_ms)]++;
+    t->latency[latency_bucket(record_latency_ms(r))]++;
 }
 
 /* Counts are scaled by all / seen, to estimate the records that were overwritten. */

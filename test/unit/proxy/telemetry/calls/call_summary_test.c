@@ -176,6 +176,55 @@ TEST(a_client_that_leaves_has_failed_only_if_it_has_waited_in_a_stall)
     }
 }
 
+TEST(an_incomplete_request_counts_only_if_the_endpoint_has_held_it_up)
+{
+    static const struct {
+        bool has_ended, expects, is_grpc;
+        size_t waiting, received, failed;
+    } rows[] = {
+        {0},
+        {.received = 9},
+        {.expects = true, .received = 9},
+        {.has_ended = true, .received = 9, .failed = 1},
+        {.waiting = 1, .received = 9, .failed = 1},
+        {.expects = true, .failed = 1},
+        {.is_grpc = true, .received = 9, .failed = 1},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct call_counts counts = {0};
+        struct record one;
+        struct call c;
+
+        prepare(&c, STR("shop"), OUTCOME_CLIENT_GONE, 0)->is_grpc = rows[i].is_grpc;
+        c.request.in_head.framing = HTTP_BODY_LENGTH;
+        c.request.in_head.expect_continue = rows[i].expects;
+        c.request.in_ended = rows[i].has_ended;
+        c.request.in.n = rows[i].waiting;
+        c.request.in_body_bytes = rows[i].received;
+        (void)record_fill(&one, RECORD_ROOM, &c.s);
+        call_table_count(counts.n, &one);
+        CHECK_INT(counts.n[COUNTER_FAILED], rows[i].failed);
+        CHECK_INT(counts.n[COUNTER_CALLS], rows[i].failed);
+    }
+}
+
+TEST(the_time_of_an_upload_is_no_latency)
+{
+    struct call_counts counts = {0};
+    struct record one;
+    struct call c;
+
+    prepare(&c, STR("shop"), OUTCOME_ANSWERED, 200)->started_ms = 1000;
+    c.request.in_body_bytes = 9;
+    c.request.in_ended_ms = 46000;
+    c.s.ended_ms = 46006;
+    (void)record_fill(&one, RECORD_ROOM, &c.s);
+    call_table_count(counts.n, &one);
+    CHECK_INT(one.duration_ms, 45006);
+    CHECK_INT(counts.n[COUNTER_SUM_MS], 6);
+}
+
 TEST(the_lifetime_of_a_stream_is_no_latency)
 {
     struct rig *r = rig_new();
