@@ -31,6 +31,21 @@ static bool ended_in_stall(const struct stream_info *s)
             s->outcome == OUTCOME_TUNNEL_DONE);
 }
 
+/* The endpoint could not answer yet. But if bytes wait here, or the client waits for 100 Continue,
+ * the endpoint has held it up. A gRPC stream is answered before it ends. */
+static bool is_abandoned(const struct stream_info *s)
+{
+    const struct stream *d = s->stream;
+
+    if (!d || d->in_ended || d->in.n > 0 || s->status != 0 ||
+        (s->outcome != OUTCOME_CLIENT_GONE && s->outcome != OUTCOME_IDLE_TIMEOUT) ||
+        d->in_head.framing == HTTP_BODY_NONE || d->in_head.framing == HTTP_BODY_TUNNEL)
+        return false;
+    if (d->in_body_bytes > 0)
+        return !s->is_grpc;
+    return !d->in_head.expect_continue || d->out_continued;
+}
+
 /* A failure is an error outcome, a 5xx status or its gRPC equivalent, or a client that left before
  * any response or during a stall. So is a request that got none until the idle timeout. */
 static bool has_failed(const struct stream_info *s)
@@ -159,6 +174,9 @@ static void put_numbers(struct record *r, const struct stream_info *s)
     r->caller = s->remote.family ? s->remote : c->remote;
     r->endpoint = s->upstream_host;
     r->duration_ms = duration_ms == RECORD_NEVER ? 0 : duration_ms;
+    r->upload_ms = s->stream && s->stream->in_ended_ms && s->stream->in_body_bytes > 0
+                       ? MIN(between(s->started_ms, s->stream->in_ended_ms), r->duration_ms)
+                       : 0;
     r->sent_ms = between(s->started_ms, s->sent_ms);
     r->answered_ms = between(s->started_ms, s->answered_ms);
     r->flags = outcome_flag(s->outcome) | s->flags;
@@ -170,7 +188,8 @@ static void put_numbers(struct record *r, const struct stream_info *s)
     r->is_timed = r->is_request && !s->is_stream;
     r->is_inbound = is_inbound;
     r->is_mutual = is_inbound ? c->is_mutual : s->upstream_uri.n > 0;
-    r->has_failed = has_failed(s);
+    r->is_abandoned = is_abandoned(s);
+    r->has_failed = !r->is_abandoned && has_failed(s);
     r->was_mtls_disabled = is_inbound && c->listener && c->listener->mtls == MTLS_DISABLE;
     r->is_direct = c->is_direct;
     r->has_own_tls = s->has_own_tls;
@@ -332,7 +351,7 @@ bool record_was_refused(const struct record *r)
 
 bool record_was_served(const struct record *r)
 {
-    return !r->has_failed &&
+    return !r->has_failed && !r->is_abandoned &&
            (r->outcome == OUTCOME_ANSWERED || !is_refusal((enum outcome)r->outcome));
 }
 
