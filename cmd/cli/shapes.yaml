@@ -72,7 +72,7 @@ RecentCall:
       calls: integer
       last: time
   # outside
-  services? listening?: string[]
+  services? listening? closing?: string[]
   # avoided
   cluster? endpointHost? cause?: string
   until?: time
