@@ -87,7 +87,7 @@ static struct record *append(struct audit_queue *q, const struct node *row)
 {
     struct record *r = MEM_NEW(struct record), **at = &q->first;
 
-    if (q->count == RECORDS_MAX)
+    if (q->first && q->count == RECORDS_MAX)
         drop(q, q->first);
     while (*at)
         at = &(*at)->next;

@@ -1,5 +1,7 @@
 #include "cmd/ctl/change/describe_service.h"
 
+#include <inttypes.h>
+
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/get.h"
 #include "cmd/operation/service_lookup.h"
@@ -86,9 +88,8 @@ static void add_trial_caller(struct call *c, struct node *callers, const struct 
     }
     for (struct node *n = same->first; n; n = n->next) {
         if (str_eq(n->key, STR("calls")))
-            n->text = arena_printf(
-                &c->arena, "%llu",
-                (unsigned long long)(node_uint(same, "calls") + node_uint(one, "calls")));
+            n->text = arena_printf(&c->arena, "%" PRIu64,
+                                   node_uint(same, "calls") + node_uint(one, "calls"));
         if (str_eq(n->key, STR("last")) && str_cmp(n->text, node_text(one, "last")) < 0)
             n->text = node_text(one, "last");
     }
