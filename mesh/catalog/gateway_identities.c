@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/entitlement.h"
@@ -132,7 +133,7 @@ static struct str join_sorted(const struct map *words, struct arena *a)
     struct buf text;
 
     for (size_t i = 0; (e = map_each(words, &i));)
-        all[count++] = e->key;
+        NEXT_SLOT(all, count, words->count) = e->key;
     qsort(all, count, sizeof(*all), str_compare);
     buf_init(&text, SIZE_MAX);
     for (size_t i = 0; i < count; i++)

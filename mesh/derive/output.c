@@ -162,14 +162,15 @@ static void require_plaintext(struct arena *a, struct http_rule_match *m)
 {
     const struct named_match plain = {STR("x-forwarded-proto"),
                                       {.kind = MATCH_EXACT, .text = STR("http")}};
-    struct named_match *headers = ARENA_ARRAY(a, m->headers_count + 1, struct named_match);
+    const size_t room = m->headers_count + 1;
+    struct named_match *headers = ARENA_ARRAY(a, room, struct named_match);
 
     for (size_t i = 0; i < m->headers_count; i++) {
         if (str_eq(m->headers[i].key, plain.key))
             return;
         headers[i] = m->headers[i];
     }
-    headers[m->headers_count++] = plain;
+    NEXT_SLOT(headers, m->headers_count, room) = plain;
     m->headers = headers;
 }
 

@@ -200,7 +200,8 @@ static struct people_group *find_group(struct people *p, uint64_t id)
         if (g->id == id)
             return g;
     }
-    g = &p->groups[p->next_group++ % PEOPLE_GROUPS];
+    p->next_group = (p->next_group + 1) % PEOPLE_GROUPS;
+    g = &p->groups[p->next_group];
     *g = (struct people_group){.id = id};
     find_unit(id, g->unit);
     return g;

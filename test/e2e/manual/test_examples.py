@@ -119,15 +119,17 @@ def test_the_gateway_inner_serves_each_kind_of_route(m):
     vault.start("vault", "openssl", "s_server", "-www", "-accept", 8200, "-key", key, "-cert", cert)
     vault.join()
 
-    def answers(url, port, text):
-        flags = ["-k", "-w", " %{http_code}", "--connect-to", f"::{inner.ip4}:{port}", url]
+    def answers(url, port, text, *more):
+        flags = [*more, "-k", "-w", " %{http_code}", "--connect-to", f"::{inner.ip4}:{port}", url]
         wait_until(f"{url} answers {text}", lambda: re.search(text, m["legacy"].curl(*flags).stdout, re.S))
 
     files = [file.name for file in EXAMPLES.glob("inner-*.yaml")]
     apply(m, *files)
     answers("http://inner.example.com/web", 80, '"web2?".* 200$')
-    answers("http://till.example.com/shop.Till/Pay", 80, '"web2?".* 200$')
-    answers("http://till.example.com/shop.Till/Refund", 80, " 404$")
+    grpc = "-H", "content-type: application/grpc"
+    answers("http://till.example.com/shop.Till/Pay", 80, '"web2?".* 200$', *grpc)
+    answers("http://till.example.com/shop.Till/Pay", 80, " 404$")
+    answers("http://till.example.com/shop.Till/Refund", 80, "grpc-status: 12", "-i", *grpc)
     answers("https://vault.example.com/", 443, "s_server.* 200$")
     answers("https://any.example.com/", 9000, "s_server.* 200$")
     answers("http://inner.example.com/stock", 80, " 500$")

@@ -7,6 +7,7 @@
 #include "cmd/server/traffic/bypass.h"
 #include "cmd/server/traffic/history/history.h"
 #include "cmd/server/traffic/traffic.h"
+#include "mesh/base/bounded.h"
 #include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/virtual_service.h"
@@ -86,7 +87,7 @@ static void warn(const struct api_call *c, struct change *x, const struct histor
         if (routing && one->is_peer && !one->is_monitor)
             peer = party_label(&one->party, x->arena);
         else if (!routing || one->is_unroutable)
-            list.callers[count++] = *one;
+            NEXT_SLOT(list.callers, count, list.count) = *one;
     }
     if (peer.n)
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
