@@ -138,8 +138,10 @@ def test_a_dry_run_finds_a_connection_that_has_never_ended():
 
 
 def test_a_dry_run_of_a_rate_limit_finds_the_connections_with_their_own_tls():
-    limit = "apiVersion: weft/v1\nkind: RateLimit\nmetadata: {name: all}\nspec: {limits: [{name: a, requests: 9, interval: 1s}]}\n"
-    send = "import socket, sys; s = socket.create_connection((sys.argv[1], int(sys.argv[2]))); s.sendall(bytes.fromhex(sys.argv[3])); assert s.recv(1)"
+    limit = "apiVersion: weft/v1\nkind: RateLimit\nmetadata: {name: all}\n"
+    limit += "spec: {limits: [{name: a, requests: 9, interval: 1s}]}\n"
+    send = "import socket, sys; s = socket.create_connection((sys.argv[1], int(sys.argv[2]))); "
+    send += "s.sendall(bytes.fromhex(sys.argv[3])); assert s.recv(1)"
     hello, other = "16030100050100000100", "0000000804d2162f"
     with Mesh() as m:
         m.server()

@@ -1,7 +1,8 @@
 /* Published sites that do not answer, or that a restriction does not cover.
  *
  * The findings about traffic need many calls. A site is judged by its documents, by its gateways'
- * hosts, by what agents say about its backends, and by the last request that a gateway has sent to each.
+ * hosts, by what agents say about its backends, and by the last request that a gateway has sent
+ * to each.
  */
 #pragma once
 
