@@ -281,7 +281,11 @@ def test_what_stays_within_the_namespace_is_allowed(mesh):
 def test_tls_to_a_backend_does_not_evade_a_denial_of_the_root_namespace(mesh):
     policy = gw.document("BackendTLSPolicy", "shop/x", {"targetRefs": [{"name": "web"}], "validation": BY_SYSTEM})
     spec = {"action": "DENY", "rules": [{"from": [{"source": {"namespaces": ["bank"]}}]}]}
-    for target, wanted in ({"selector": {"matchLabels": {"istio": "ingressgateway"}}}, 200), ({}, 403):
+    at_gateway = {
+        "selector": {"matchLabels": {"istio": "ingressgateway"}},
+        "rules": [{"from": [{"source": {"remoteIpBlocks": ["192.0.2.0/24"]}}]}],
+    }
+    for target, wanted in (at_gateway, 200), ({}, 403):
         mesh.apply(json.dumps(doc("AuthorizationPolicy", {**spec, **target}, "istio-system", name="denial")))
         status, text = call(mesh, "POST", "/v1/apply?dryRun", policy)
         assert mesh.control.weft("delete", "authorizationpolicy/denial", "-n", "istio-system").returncode == 0
