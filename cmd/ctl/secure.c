@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/cli/output.h"
 #include "cmd/cli/table.h"
 #include "cmd/cli/tell.h"
 #include "cmd/ctl/change_print.h"
@@ -10,7 +11,6 @@
 #include "cmd/operation/service_lookup.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/finding_codes.h"
-#include "mesh/format/json.h"
 
 const struct flag secure_flags[SECURE_FLAGS] = {
     {"namespace", 'n', FLAG_TEXT, "NAME",
@@ -217,16 +217,6 @@ static int print_stored(const struct node *answer, const struct secure_target *t
     return EXIT_DONE;
 }
 
-static void print_json(const struct node *answer)
-{
-    struct buf text;
-
-    buf_init(&text, SIZE_MAX / 2);
-    json_write(answer, 0, &text);
-    printf("%.*s\n", STR_ARG(buf_str(&text)));
-    buf_done(&text);
-}
-
 static int send_document(const struct args *a, const struct secure_target *t, struct str document)
 {
     bool is_check = args_has(a, "check"),
@@ -241,7 +231,7 @@ static int send_document(const struct args *a, const struct secure_target *t, st
     if (code < 0 && is_check)
         add_outside(&c, t);
     if (code < 0 && is_json) {
-        print_json(c.root);
+        output_node(c.root);
     } else if (code < 0) {
         change_print_warnings(c.root);
     }
