@@ -141,18 +141,18 @@ EMBEDDING := $(O)/cmd/host/install/installation_files.o $(O)/cmd/host/install/be
 $(EMBEDDING): $(INSTALLED)
 $(EMBEDDING): CFLAGS_ALL += -DINSTALLED_SUM=$(firstword $(shell cat $(INSTALLED) | cksum))
 # A text in its object file.
-$(O)/proxy/wasm/wasm_engine.o: $(wildcard proxy/wasm/*.js)
+$(O)/cmd/modules/extensions/wasm/wasm_engine.o: $(wildcard cmd/modules/extensions/wasm/*.js)
 SHAPES := cmd/cli/shapes.yaml cmd/server/api/shapes.yaml cmd/agent/local/shapes.yaml
 $(O)/cmd/server/api/openapi.o $(O)/cmd/agent/local/admin.o: $(SHAPES)
 $(O)/cmd/server/api/openapi.o $(O)/cmd/agent/local/admin.o: CFLAGS_ALL += -DSHAPES_SUM=$(firstword \
     $(shell cat $(SHAPES) | cksum))
 # The files of the console; its folders change when one is removed. The sum is for compiler caches, which overlook
 # .incbin.
-PAGE := $(sort $(shell find cmd/console/page -type f ! -name '.*' ! -name '*.ts'))
-$(O)/cmd/console/files.o: $(PAGE) $(sort $(dir $(PAGE)))
-$(O)/cmd/console/files.o: CFLAGS_ALL += -DCONSOLE_SUM=$(firstword $(shell cat $(PAGE) | cksum))
-$(O)/cmd/console/files.o: CFLAGS_ALL += \
-    -DCONSOLE_FILES='"$(subst $() ,$(comma),$(PAGE:cmd/console/page/%=%))"'
+PAGE := $(sort $(shell find cmd/modules/console/page -type f ! -name '.*' ! -name '*.ts'))
+$(O)/cmd/modules/console/common/files.o: $(PAGE) $(sort $(dir $(PAGE)))
+$(O)/cmd/modules/console/common/files.o: CFLAGS_ALL += -DCONSOLE_SUM=$(firstword $(shell cat $(PAGE) | cksum))
+$(O)/cmd/modules/console/common/files.o: CFLAGS_ALL += \
+    -DCONSOLE_FILES='"$(subst $() ,$(comma),$(PAGE:cmd/modules/console/page/%=%))"'
 # snapshot_members_test reads its debug information.
 $(O)/mesh/snapshot/snapshot_print.o: CFLAGS_ALL += -g -fno-eliminate-unused-debug-types
 

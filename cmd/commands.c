@@ -7,14 +7,14 @@
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
 #include "cmd/commands.h"
-#include "cmd/host/services/deploy.h"
+#include "cmd/modules/deploy/cli/deploy.h"
 #include "cmd/host/services/drain.h"
 #include "cmd/host/install/installation.h"
 #include "cmd/reference_pages.h"
 #include "cmd/server/offline/passphrase.h"
 #include "mesh/base/version.h"
 #include "pki/library.h"
-#include "proxy/wasm/wasm_host.h"
+#include "cmd/modules/extensions/wasm/wasm_host.h"
 
 static const char *const exit_codes[] = {
     [EXIT_DONE] = "done",

@@ -5,12 +5,12 @@
 #include <string.h>
 #include <time.h>
 
+#include "cmd/modules/extensions/proxy/custom_metrics.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/metric_text.h"
 #include "proxy/proxy_parts.h"
 #include "proxy/telemetry/calls/call_journal.h"
-#include "proxy/telemetry/metrics/custom_metrics.h"
 #include "proxy/telemetry/metrics/process.h"
 #include "proxy/upstream/cluster.h"
 #include "proxy/worker/worker.h"

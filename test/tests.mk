@@ -59,7 +59,7 @@ $(B)/$(NAME)-valgrind: $(OBJ)
 build/tester.wasm: test/wasm/tester.c test/wasm/proxy_wasm.h
 	@echo "  WASM  $<"; mkdir -p $(@D)
 	$(Q)clang --target=wasm32 -O2 -nostdlib -ffreestanding -Wall -Wextra -Wl,--no-entry -o $@ $<
-$(B)/test/unit/proxy/wasm/wasm_host_test: | build/tester.wasm
+$(B)/test/unit/cmd/modules/extensions/wasm/wasm_host_test: | build/tester.wasm
 
 # A group, because pki/mbedtls/accel*.o have what mbedTLS calls.
 TESTLIBS = -Wl,--start-group $(MBEDLIBS) $(TESTLIB) -Wl,--end-group $(LDLIBS) $(FAST_LINKER)

@@ -1,6 +1,6 @@
 #include "cmd/agent/endpoints.h"
 
-#include "cmd/agent/local/xds.h"
+#include "cmd/modules/grpc/agent/xds.h"
 #include "mesh/catalog/listing.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/compile/endpoints.h"

@@ -30,7 +30,7 @@
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/vip.h"
-#include "mesh/derive/derive.h"
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 #include "mesh/format/encoding.h"

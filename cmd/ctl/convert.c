@@ -5,12 +5,12 @@
 #include <string.h>
 
 #include "cmd/cli/command.h"
-#include "cmd/ctl/istio/cluster_services.h"
-#include "cmd/ctl/istio/envoy_filter.h"
+#include "cmd/modules/kubernetes/cli/cluster_services.h"
+#include "cmd/modules/kubernetes/cli/envoy_filter.h"
 #include "cmd/ctl/files.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/limits.h"
-#include "mesh/derive/derive.h"
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/document/decode.h"
 #include "mesh/document/encode.h"
 #include "mesh/document/ini_write.h"

@@ -4,7 +4,7 @@
 
 #include "cmd/ctl/audit.h"
 #include "cmd/ctl/convert.h"
-#include "cmd/ctl/gateway_tables.h"
+#include "cmd/modules/gateway_api/cli/gateway_tables.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"

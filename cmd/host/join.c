@@ -12,7 +12,7 @@
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/state/clock.h"
 #include "cmd/cli/command.h"
-#include "cmd/cli/id_token.h"
+#include "cmd/modules/providers/cli/id_token.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/server_choice.h"
 #include "cmd/cli/token_file.h"

@@ -7,12 +7,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/certs/recovery.h"
 #include "cmd/agent/certs/user_folder.h"
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
-#include "cmd/agent/local/xds.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
@@ -20,6 +18,8 @@
 #include "cmd/host/install/installation_files.h"
 #include "cmd/host/leave_question.h"
 #include "cmd/host/member_call.h"
+#include "cmd/modules/grpc/agent/xds.h"
+#include "cmd/modules/workload/agent/jwts.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"

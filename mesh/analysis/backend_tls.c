@@ -1,7 +1,7 @@
 #include "mesh/analysis/backend_tls.h"
 
-#include "mesh/derive/backend_tls.h"
-#include "mesh/derive/references.h"
+#include "cmd/modules/gateway_api/derive/backend_tls.h"
+#include "cmd/modules/gateway_api/derive/references.h"
 #include "mesh/kinds/destination_rule.h"
 
 static void warn_of_flaw(const struct check *c, const struct backend_tls_verdict *v)

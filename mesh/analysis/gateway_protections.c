@@ -2,10 +2,10 @@
  * whose backends are open, and routes that lead past the restrictions of a site. */
 #include "mesh/analysis/parts.h"
 
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/analysis/sites.h"
 #include "mesh/expr/url.h"
-#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/site.h"
 
@@ -163,10 +163,10 @@ static void check_destinations(struct search *x, const struct http_rule *r, stru
 
         if (!is_first_visit(x, "destination", key))
             continue;
-        for (const struct open_backend *b = site_backends_find_open(x->w, &q); b; b = b->next)
+        for (const struct open_backend *b = gateway_backends_find_open(x->w, &q); b; b = b->next)
             UNSAFE(x->c, FIND_WARNING, NULL, "whoever reaches %.*s bypasses %.*s; %.*s",
-                   STR_ARG(site_backends_place(x->w, b)), STR_ARG(x->what),
-                   STR_ARG(site_backends_remedy(x->w, b)));
+                   STR_ARG(gateway_backends_place(x->w, b)), STR_ARG(x->what),
+                   STR_ARG(gateway_backends_remedy(x->w, b)));
     }
 }
 

@@ -1,7 +1,7 @@
 #include "mesh/analysis/istio_conventions.h"
 
+#include "cmd/modules/gateway_api/derive/references.h"
 #include "mesh/catalog/parts.h"
-#include "mesh/derive/references.h"
 
 #define NETWORK_PORT_LABEL "networking.istio.io/gatewayPort"
 #define NETWORK_PORT       "15443"

@@ -2,8 +2,8 @@
  * labels of a Gateway. The decoder does not refuse these, so a stored document always loads. */
 #pragma once
 
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/analysis/parts.h"
-#include "mesh/kinds/gateway_api.h"
 
 void istio_conventions_check_labels(struct world *w, const struct check *c, const struct object *o);
 /* Check a parent inside the mesh. Returns false if it is a ServiceEntry that is missing. */

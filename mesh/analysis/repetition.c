@@ -4,9 +4,9 @@
  * documents, with those that they multiply, repeat more than a little. */
 #include "mesh/analysis/parts.h"
 
+#include "cmd/modules/gateway_api/derive/verdicts.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/catalog/catalog.h"
-#include "mesh/derive/verdicts.h"
 #include "mesh/document/weight.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"

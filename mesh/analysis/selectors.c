@@ -1,8 +1,8 @@
 /* Selectors and targets: those that match nothing, and those that match the same workload. */
 #include "mesh/analysis/parts.h"
 
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/catalog/catalog.h"
-#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/sidecar.h"

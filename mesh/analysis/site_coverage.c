@@ -9,13 +9,13 @@
  * is new to a host is compared with its routes in the same way. */
 #include "mesh/analysis/entrances.h"
 
+#include "cmd/modules/gateway_api/derive/derive.h"
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/selectors.h"
-#include "mesh/derive/derive.h"
 #include "mesh/document/encode.h"
 #include "mesh/expr/url.h"
-#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"

@@ -131,9 +131,9 @@ static void add_backend(struct search *x, const struct open_backend *b)
 {
     push_gap(x, GAP_OPEN,
              arena_printf(x->a, "whoever reaches %.*s bypasses the restrictions of %.*s; %.*s",
-                          STR_ARG(site_backends_place(x->w, b)),
+                          STR_ARG(gateway_backends_place(x->w, b)),
                           STR_ARG(labels_get(&x->gateway->meta.labels, STR(SITE_LABEL))),
-                          STR_ARG(site_backends_remedy(x->w, b))));
+                          STR_ARG(gateway_backends_remedy(x->w, b))));
     x->gaps->backend = b;
 }
 
@@ -151,8 +151,8 @@ static void search_backends(struct search *x)
             if (map_put(&seen, arena_printf(x->a, "%.*s:%u", STR_ARG(q.host), q.port), x))
                 continue;
             b = str_ends(q.host, STR(SITE_BACKEND_DOMAIN))
-                    ? site_backends_find_local(x->w, &q, x->gateway)
-                    : site_backends_find_open(x->w, &q);
+                    ? gateway_backends_find_local(x->w, &q, x->gateway)
+                    : gateway_backends_find_open(x->w, &q);
             for (; b; b = b->next)
                 add_backend(x, b);
         }
@@ -492,7 +492,7 @@ static void add_outside(struct search *x, struct outside_backend **list)
             struct outside_backend *b;
 
             if (map_put(&seen, q.host, x) || str_ends(q.host, STR(SITE_BACKEND_DOMAIN)) ||
-                !site_backends_is_outside(x->w, &q))
+                !gateway_backends_is_outside(x->w, &q))
                 continue;
             b = ARENA_NEW(x->a, struct outside_backend);
             *b = (struct outside_backend){x->gateway, q, *list};

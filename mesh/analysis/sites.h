@@ -6,7 +6,7 @@
  */
 #pragma once
 
-#include "mesh/analysis/site_backends.h"
+#include "mesh/analysis/gateway_backends.h"
 #include "mesh/analysis/validate_set.h"
 
 enum site_gap_kind {

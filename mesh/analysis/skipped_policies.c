@@ -1,8 +1,8 @@
 /* Policies of other products that --skip-kinds has dropped, and what is served without them. */
 #include "mesh/analysis/parts.h"
 
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/document/decode.h"
-#include "mesh/kinds/gateway_api.h"
 
 #define NAMES_LISTED 20u
 

@@ -1,17 +1,17 @@
 /* Which checks a document gets, and which others a change concerns. */
 #include "mesh/analysis/parts.h"
 
+#include "cmd/modules/gateway_api/derive/derive.h"
+#include "cmd/modules/providers/documents/identity_provider.h"
 #include "mesh/analysis/backend_tls.h"
 #include "mesh/analysis/istio_conventions.h"
 #include "mesh/analysis/ports.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/analysis/sites.h"
 #include "mesh/base/limits.h"
-#include "mesh/derive/derive.h"
 #include "mesh/document/encode.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
-#include "mesh/kinds/identity_provider.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/service_entry.h"
@@ -477,7 +477,7 @@ static void check_outside(struct world *w, const struct trial *t, struct finding
                                     ? labels_get(&b->gateway->meta.labels, STR(SITE_LABEL))
                                     : STR("a site in another namespace");
 
-        if (!site_backends_is_outside(&earlier, &b->query))
+        if (!gateway_backends_is_outside(&earlier, &b->query))
             findings_add(f, FIND_REFERENCE, SEVERITY_ERROR,
                          "this gives %.*s an endpoint outside the mesh, and whoever reaches that "
                          "bypasses the restrictions of %.*s",

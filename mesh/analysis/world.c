@@ -1,8 +1,8 @@
 /* One run of the analysis: the documents, and the change under examination. */
 #include "mesh/analysis/parts.h"
 
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/base/map.h"
-#include "mesh/derive/derive.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/sidecar.h"
 #include "mesh/kinds/virtual_service.h"

@@ -1,7 +1,7 @@
 #include "mesh/catalog/entitlement.h"
 
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/catalog/parts.h"
-#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 
 bool entitlement_is_common(struct str key)

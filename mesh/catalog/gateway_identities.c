@@ -2,11 +2,11 @@
 
 #include <stdlib.h>
 
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/entitlement.h"
-#include "mesh/derive/derive.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"

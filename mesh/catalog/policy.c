@@ -1,8 +1,9 @@
 /* Which workloads a policy selects, and the mutual TLS mode of a port. */
+#include "cmd/modules/extensions/documents/wasm.h"
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/authorization_policy.h"
-#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/proxy_config.h"
@@ -11,7 +12,6 @@
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/telemetry.h"
-#include "mesh/kinds/wasm.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/snapshot.h"
 

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -11,7 +12,6 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/role_holder.h"
 #include "mesh/catalog/service_table.h"
-#include "mesh/derive/derive.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 #include "mesh/format/json.h"

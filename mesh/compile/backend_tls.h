@@ -1,4 +1,4 @@
-/* The DestinationRules that are derived from BackendTLSPolicies (mesh/derive/backend_tls.h).
+/* The DestinationRules that are derived from BackendTLSPolicies (cmd/modules/gateway_api/derive/backend_tls.h).
  *
  * Such a rule applies if it selects any gateway of the host, whichever service the host calls as.
  * It replaces only the TLS settings of the service's other rules.

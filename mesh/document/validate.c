@@ -2,6 +2,7 @@
  */
 #include "mesh/document/validate.h"
 
+#include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/format/finding_codes.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/check.h"
@@ -12,7 +13,6 @@
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
-#include "mesh/kinds/wasm.h"
 #include "mesh/schema/by_address.h"
 #include "mesh/schema/expected_traffic.h"
 

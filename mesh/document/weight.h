@@ -3,7 +3,7 @@
  * A rule is compiled once for each match, host and port, so a small document can stand for a very
  * large configuration. The *excess* of a document is what it takes beyond twice its parts, each
  * counted once. Ordinary documents, such as a site on two ports, have none, so a mesh can have any
- * number of them. mesh/analysis/repetition.c and mesh/derive/repetition.c add up the rest.
+ * number of them. mesh/analysis/repetition.c and cmd/modules/gateway_api/derive/repetition.c add up the rest.
  *
  * Units:     bytes, as measured in an agent. They are doubles, so that no product overflows.
  */

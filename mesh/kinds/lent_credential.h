@@ -1,6 +1,6 @@
 /* How a derived Gateway names a Credential of another namespace, which a ReferenceGrant has lent.
  *
- * Only mesh/derive writes such a name. A document of a user that has one is refused, and never
+ * Only cmd/modules/gateway_api/derive writes such a name. A document of a user that has one is refused, and never
  * reaches the catalog.
  */
 #pragma once

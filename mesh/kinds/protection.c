@@ -1,6 +1,6 @@
 #include "mesh/kinds/protection.h"
 
-#include "mesh/expr/script.h"
+#include "cmd/modules/extensions/common/script.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"

@@ -5,8 +5,8 @@
  */
 #pragma once
 
+#include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/kinds/virtual_service.h"
-#include "mesh/kinds/wasm.h"
 
 struct gateway_server;
 

@@ -9,7 +9,7 @@
  */
 #pragma once
 
-#include "mesh/kinds/identity_provider.h"
+#include "cmd/modules/providers/documents/identity_provider.h"
 
 /* Can another customer of the issuer meet all these conditions? */
 bool shared_issuer_admits_strangers(struct str issuer, const struct claim_condition *when,

@@ -185,9 +185,9 @@ struct local_service {
     struct addr *other_addresses; /* of the host, port 0, where it does so too */
     size_t other_address_count;
     struct caller_key calls; /* which callers of the host speak as this service */
-    bool connects; /* these call by gRPC without the agent, with certificates of their own (cmd/agent/local/xds.h) */
-    bool has_workload_api; /* their user may use it (cmd/agent/local/workload_api.h) */
-    struct labels jwts;    /* names and audiences of that user's JWTs (cmd/agent/certs/jwts.h) */
+    bool connects; /* these call by gRPC without the agent, with certificates of their own (cmd/modules/grpc/agent/xds.h) */
+    bool has_workload_api; /* their user may use it (cmd/modules/workload/agent/workload_api.h) */
+    struct labels jwts;    /* names and audiences of that user's JWTs (cmd/modules/workload/agent/jwts.h) */
 };
 
 /* What this agent opens for callers of this host, where nothing is redirected. */

@@ -1,7 +1,7 @@
 /* A compiled TrafficExtension or WasmPlugin: operator code that runs on requests.
  *
- * Flow:      mesh/compile/extension.c makes one for each document. The listeners that it applies to
- *            refer to it, in execution order. proxy/extension/extension.h runs it.
+ * Flow:      cmd/modules/extensions/documents/compile.c makes one for each document. The listeners that it applies to
+ *            refer to it, in execution order. cmd/modules/extensions/proxy/extension.h runs it.
  * Ownership: a part. `digest` covers all members, so equal digests mean equal extensions, also
  *            across snapshots.
  */

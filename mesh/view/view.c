@@ -1,6 +1,8 @@
 /* Select what one agent may see of the mesh. Every name that is looked up is recorded
  * (change_set.h).
  */
+#include "cmd/modules/extensions/documents/wasm.h"
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/selectors.h"
@@ -8,7 +10,6 @@
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
-#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/mesh_config.h"
@@ -17,7 +18,6 @@
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/telemetry.h"
 #include "mesh/kinds/virtual_service.h"
-#include "mesh/kinds/wasm.h"
 #include "mesh/view/view_parts.h"
 
 static void record_name(struct view_builder *x, enum view_name kind, struct str a, struct str b)

@@ -2,11 +2,11 @@
 
 #include <string.h>
 
+#include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/catalog/unusable_keys.h"
 #include "mesh/document/redact.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/request_authentication.h"
-#include "mesh/kinds/wasm.h"
 
 /* No file can have this path. It appears in the agent's report of the failure. */
 #define NO_MODULE "file:///dev/null/withheld-until-the-label-is-granted"

@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "cmd/modules/extensions/proxy/wasm_relay.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
@@ -12,7 +13,6 @@
 #include "proxy/auth/authorize.h"
 #include "proxy/downstream/shares.h"
 #include "proxy/downstream/tunnel.h"
-#include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/admit.h"
 #include "proxy/http/connection_login.h"
 #include "proxy/http/exchange.h"

@@ -5,8 +5,8 @@
  */
 #include "proxy/downstream/conn_parts.h"
 
+#include "cmd/modules/extensions/proxy/wasm_relay.h"
 #include "proxy/downstream/tunnel.h"
-#include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/admit.h"
 #include "proxy/http/exchange.h"
 

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "cmd/modules/extensions/proxy/wasm_relay.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/uninitialized.h"
 #include "mesh/os/local_address.h"
@@ -11,7 +12,6 @@
 #include "mesh/snapshot/refusals.h"
 #include "proxy/downstream/origdst.h"
 #include "proxy/downstream/shares.h"
-#include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/admit.h"
 #include "proxy/http/edge_headers.h"
 #include "proxy/http/route.h"

@@ -7,9 +7,9 @@
  */
 #include "proxy/downstream/conn_parts.h"
 
+#include "cmd/modules/extensions/proxy/wasm_relay.h"
 #include "mesh/base/clock.h"
 #include "proxy/downstream/tunnel.h"
-#include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/admit.h"
 
 #define SLICE_MS 10

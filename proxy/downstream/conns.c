@@ -1,10 +1,10 @@
 /* What happens to all connections of a worker: eviction, new rules, revoked hosts, draining. */
 #include "proxy/downstream/conn_parts.h"
 
+#include "cmd/modules/extensions/proxy/wasm_relay.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/log.h"
 #include "proxy/downstream/tunnel.h"
-#include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/connection_login.h"
 #include "proxy/http/exchange.h"
 #include "proxy/upstream/hold.h"

@@ -170,7 +170,7 @@ static unsigned port_of(struct str authority, unsigned otherwise)
 }
 
 /* The request's scheme and port are those that the client has used, which behind a balancer are not
- * the listener's. proxy/xds/envoy/edits.c has the same rule. */
+ * the listener's. cmd/modules/envoy/translate/edits.c has the same rule. */
 static void put_origin(struct buf *b, const struct route_redirect *r, const struct http_head *h)
 {
     const struct str from = h->scheme.n ? h->scheme : STR("http"),

@@ -91,7 +91,7 @@ struct filter_chain {
     enum outcome revoked;    /* why new rules refuse it; OUTCOME_NONE: they do not */
 };
 
-/* How an exchange calls the extension layer above it: see proxy/extension/extension.h. */
+/* How an exchange calls the extension layer above it: see cmd/modules/extensions/proxy/extension.h. */
 struct extension_hooks {
     struct stream *(*wrap)(struct stream *s, struct filter_chain *chain);
     bool (*hold)(struct filter_chain *chain, size_t max);

@@ -3,7 +3,7 @@
  * The proxy writes no header that the edits name. A gateway's x-real-ip and forwarded repeat
  * x-forwarded-for, x-forwarded-host and x-forwarded-proto, so they change with those.
  *
- * Flow:      edit.c and the exchange ask here; proxy/xds/envoy/edits.c does the same for Envoy. A
+ * Flow:      edit.c and the exchange ask here; cmd/modules/envoy/translate/edits.c does the same for Envoy. A
  *            destination, `to`, may be NULL.
  * Threads:   any.
  */

@@ -111,7 +111,7 @@ struct live {
     atomic_ullong handshakes[2][2][TLS_GROUP_KINDS]; /* in the mesh?, of TLS 1.3?, tls_group */
     atomic_ullong guard_refused;                     /* see proxy/downstream/guard_log.h */
     atomic_ullong sharing_pauses;                    /* see proxy/upstream/pool/sharing.h */
-    atomic_ullong script_failures;                   /* see proxy/extension/lua/lua.c */
+    atomic_ullong script_failures;          /* see cmd/modules/extensions/proxy/lua/lua.c */
     atomic_ullong exported, export_dropped; /* spans and log records: see proxy/http/export.h */
 };
 
@@ -184,7 +184,7 @@ struct proxy_shared {
     struct draining *draining;
     struct revoked *revoked;        /* keys of ejected hosts */
     atomic_bool keeps_former_roots; /* see proxy_keep_former_roots */
-    /* see proxy/extension/wasm_link.c; NULL: extensions in WebAssembly cannot run */
+    /* see cmd/modules/extensions/proxy/wasm_link.c; NULL: extensions in WebAssembly cannot run */
     struct wasm_store *wasm;
     struct custom_metrics *custom_metrics;
     struct worker *workers;

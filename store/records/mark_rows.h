@@ -1,4 +1,4 @@
-/* The instances that the servers have marked as failing (cmd/server/traffic/detect/marking.h).
+/* The instances that the servers have marked as failing (cmd/modules/traffic/server/detect/marking.h).
  *
  * Ownership: results live in the caller's arena.
  * Errors:    as in store.h. A row that cannot be read is listed as a mark that ended long ago.

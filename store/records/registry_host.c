@@ -8,7 +8,7 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
-#include "store/records/envoy_rows.h"
+#include "cmd/modules/envoy/server/envoy_rows.h"
 
 #define NAME_BYTES 253u
 

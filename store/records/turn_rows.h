@@ -1,4 +1,4 @@
-/* The row with the deploys that have a turn (cmd/server/hosts/deploy_turns.h). */
+/* The row with the deploys that have a turn (cmd/modules/deploy/server/deploy_turns.h). */
 #pragma once
 
 #include "store/store.h"

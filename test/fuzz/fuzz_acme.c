@@ -3,8 +3,8 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "cmd/server/certs/acme_reply.h"
-#include "cmd/server/certs/dns_update.h"
+#include "cmd/modules/acme/server/acme_reply.h"
+#include "cmd/modules/acme/server/dns_update.h"
 #include "mesh/format/json.h"
 #include "proxy/wire/http.h"
 

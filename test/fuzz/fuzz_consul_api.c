@@ -8,12 +8,12 @@
  * Only an accepted write of root changes the services, and they are the same after a restart. */
 #include "test/fuzz/isolation.h"
 
-#include "cmd/agent/consul/consul.h"
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/audit_queue.h"
 #include "cmd/agent/health/readiness.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
+#include "cmd/modules/consul/agent/consul.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/problems.h"

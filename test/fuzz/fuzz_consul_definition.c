@@ -2,7 +2,7 @@
  * asserts, and must be written as valid JSON. */
 #include <stdlib.h>
 
-#include "cmd/agent/consul/definition.h"
+#include "cmd/modules/consul/agent/definition.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 

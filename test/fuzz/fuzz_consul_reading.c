@@ -2,8 +2,8 @@
  * Whatever is answered over HTTP must be JSON, and a DNS answer must fit. */
 #include <stdlib.h>
 
-#include "cmd/agent/consul/answers.h"
-#include "cmd/agent/dns/consul_names.h"
+#include "cmd/modules/consul/agent/answers.h"
+#include "cmd/modules/consul/agent/consul_names.h"
 #include "mesh/format/dns.h"
 #include "mesh/format/json.h"
 

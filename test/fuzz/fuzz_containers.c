@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "cmd/agent/containers/mislabelled.h"
-#include "cmd/host/containers/container_api.h"
+#include "cmd/modules/docker/cli/container_api.h"
 #include "mesh/format/json.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -2,8 +2,8 @@
  * without a drain; listeners can be written and read again. */
 #include <stdlib.h>
 
-#include "proxy/xds/envoy/config.h"
-#include "proxy/xds/envoy/node.h"
+#include "cmd/modules/envoy/translate/config.h"
+#include "cmd/modules/envoy/translate/node.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,5 +1,5 @@
 /* A pattern, a NUL, and the text that it is tried on at every place. */
-#include "mesh/expr/lua_pattern.h"
+#include "cmd/modules/extensions/common/lua_pattern.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

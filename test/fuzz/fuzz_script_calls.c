@@ -1,5 +1,5 @@
 /* The text of a Lua script, as it is searched for calls that will fail. */
-#include "mesh/expr/script_calls.h"
+#include "cmd/modules/extensions/common/script_calls.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

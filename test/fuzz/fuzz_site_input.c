@@ -1,7 +1,7 @@
 /* The arguments of weft publish. A host that is accepted is read as itself again. */
 #include <stdlib.h>
 
-#include "cmd/operation/site/input.h"
+#include "cmd/modules/sites/plan/input.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -3,10 +3,10 @@
 
 #include "cmd/agent/capture/xtables_text.h"
 #include "cmd/cli/context.h"
-#include "cmd/server/traffic/incidents/incidents.h"
+#include "cmd/modules/providers/documents/identity_provider.h"
+#include "cmd/modules/traffic/server/incidents/incidents.h"
 #include "mesh/expr/url.h"
 #include "mesh/format/json.h"
-#include "mesh/kinds/identity_provider.h"
 #include "mesh/kinds/site.h"
 #include "mesh/schema/expected_traffic.h"
 #include "pki/crl.h"

@@ -4,8 +4,8 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "mesh/gossip/keyring.h"
-#include "mesh/gossip/swim.h"
+#include "cmd/modules/gossip/swim/keyring.h"
+#include "cmd/modules/gossip/swim/swim.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,9 +1,9 @@
 /* The stored history of the traffic: what is accepted can be summed, judged and stored again. */
 #include <stdlib.h>
 
-#include "cmd/server/traffic/history/counts.h"
-#include "cmd/server/traffic/history/edges.h"
-#include "cmd/server/traffic/incidents/judgement.h"
+#include "cmd/modules/traffic/server/history/counts.h"
+#include "cmd/modules/traffic/server/history/edges.h"
+#include "cmd/modules/traffic/server/incidents/judgement.h"
 
 #define NOW_MS 1700000060000ll
 

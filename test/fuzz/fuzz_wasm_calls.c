@@ -16,7 +16,7 @@
 #include <dlfcn.h>
 #include <sys/mman.h>
 
-#include "proxy/wasm/wasm_engine.h"
+#include "cmd/modules/extensions/wasm/wasm_engine.h"
 #include "test/fuzz/wasm_module.h"
 #include "test/fuzz/wasm_proxy.h"
 

@@ -3,7 +3,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "proxy/wasm/wasm_image.h"
+#include "cmd/modules/extensions/wasm/wasm_image.h"
 
 static void must(bool fact)
 {

@@ -3,7 +3,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "proxy/wasm/wasm_message.h"
+#include "cmd/modules/extensions/wasm/wasm_message.h"
 
 static void must(bool fact)
 {

@@ -2,9 +2,9 @@
  * set. A response can be read, and no token is valid without a key. */
 #include <stdlib.h>
 
-#include "cmd/agent/local/workload_methods.h"
+#include "cmd/modules/workload/agent/workload_methods.h"
+#include "cmd/modules/workload/common/jwt_keys.h"
 #include "mesh/format/protobuf.h"
-#include "pki/jwt_keys.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,8 +3,8 @@
  * second pass over the same resources sends nothing. */
 #include <stdlib.h>
 
+#include "cmd/modules/xds/xds_stream.h"
 #include "mesh/format/protobuf.h"
-#include "proxy/xds/xds_stream.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -20,13 +20,13 @@
 
 #include <netinet/tcp.h>
 
+#include "cmd/modules/extensions/wasm/wasm_message.h"
+#include "cmd/modules/extensions/wasm/wasm_store.h"
 #include "mesh/os/file.h"
 #include "mesh/os/inherit.h"
 #include "mesh/os/unix_socket.h"
 #include "mesh/snapshot/extension.h"
 #include "proxy/proxy.h"
-#include "proxy/wasm/wasm_message.h"
-#include "proxy/wasm/wasm_store.h"
 #include "test/fuzz/remote.h"
 #include "test/fuzz/steps.h"
 #include "test/fuzz/worker.h"

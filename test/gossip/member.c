@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/modules/gossip/swim/gossip.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/text.h"
-#include "mesh/gossip/gossip.h"
 #include "mesh/os/loop.h"
 
 struct program {

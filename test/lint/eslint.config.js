@@ -5,10 +5,10 @@ const fs = require("node:fs");
 const globals = require("globals");
 
 // wasm_engine.c joins these scripts into one function, so they share its parameters and their names.
-const joined = fs.readdirSync("proxy/wasm").filter((name) => name.endsWith(".js"));
+const joined = fs.readdirSync("cmd/modules/extensions/wasm").filter((name) => name.endsWith(".js"));
 const shared = ["WebAssembly", "input", "output", "scratch", "progress", "code", "native"].map((name) => [name, "readonly"]);
 for (const name of joined) {
-  const program = espree.parse(fs.readFileSync(`proxy/wasm/${name}`, "utf8"), { ecmaVersion: 2020 });
+  const program = espree.parse(fs.readFileSync(`cmd/modules/extensions/wasm/${name}`, "utf8"), { ecmaVersion: 2020 });
   for (const statement of program.body) {
     for (const { id } of statement.declarations ?? [statement].filter((s) => s.id))
       shared.push([id.name, statement.kind === "let" ? "writable" : "readonly"]);
@@ -19,7 +19,7 @@ module.exports = [
   js.configs.recommended,
   { rules: { "no-unused-vars": ["error", { argsIgnorePattern: "^_" }] } },
   { files: ["test/**"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
-  { files: ["cmd/console/**", "systemd/site/**"], languageOptions: { sourceType: "module", globals: globals.browser } },
+  { files: ["cmd/modules/console/page/**", "systemd/site/**"], languageOptions: { sourceType: "module", globals: globals.browser } },
   // Runs in JavaScriptCore, which has no globals but those of the language.
   {
     files: ["proxy/**"],

@@ -1,4 +1,4 @@
-"""Check the includes and calls of the product against layers.txt.
+"""Check the includes and calls of the product against layers.txt, and that the core names no module.
 
 --graph also counts the includes between folders. --maps only writes the maps of the tree.
 """
@@ -20,6 +20,10 @@ MAPS = {"docs/development/architecture.md": TOP_FOLDERS, "cmd/README.md": ("cmd"
 MAP_HEAD = "| Folder | Purpose |\n|---|---|\n"
 INCLUDE = re.compile(r'\s*#\s*include\s*["<]([^">]*)[">]')
 CALL = re.compile(r"(?<![\w.>])([a-z_]\w*)\(")
+MODULE = re.compile(r"cmd/modules/(\w+)/(?:(agent|server|cli)/)?")
+# The name of a global function or variable in its definition, and a declaration up to its parameters.
+DEFINED = re.compile(r"^(?!extern |static |typedef )(?:\w+[ *]+)+(\w+)(?:\([^;{]*\{|(?:\[\w*\])* =)", re.M)
+DECLARED = re.compile(r"^(?!static |typedef |struct \w+;)(\w[^;(){}=]*)(?:\([^;{]*)?;", re.M)
 NOT_CODE = re.compile(r'/\*.*?\*/|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])\'', re.S)
 
 
@@ -30,14 +34,22 @@ class Layers:
     calls: dict[str, list[str]]  # by pattern of a function: patterns of the files that may call it
     purposes: dict[str, str]  # by folder: a sentence
     parents: dict[str, str]  # by folder: its parent, if it counts as that
+    modules: dict[str, set[str]]  # by module: the other modules that it may include
 
     def layer_of(self, file: str) -> str:
+        if found := MODULE.match(file):
+            return f"cmd/modules/*/{found[2]}" if found[2] else "cmd/modules/*"
         folder = posixpath.dirname(file)
         return self.parents.get(folder, folder)
 
 
+def module_of(file: str) -> str | None:
+    found = MODULE.match(file)
+    return found[1] if found else None
+
+
 def parse(text: str) -> Layers:
-    layers = Layers({}, {}, {}, {}, {})
+    layers = Layers({}, {}, {}, {}, {}, {})
     for row in re.sub(r"\n[ \t]+", " ", re.sub(r"#.*", "", text)).split("\n"):
         if not row.strip():
             continue
@@ -51,6 +63,13 @@ def parse(text: str) -> Layers:
         if name in layers.allowed or name in layers.parents:
             raise ValueError(f"{name} has two rows")
         words, _, purpose = words.partition('"')
+        if name.startswith("module "):
+            name = name.removeprefix("module ")
+            if unknown := set(words.split()) - set(layers.modules):
+                raise ValueError(f"{name} names {min(unknown)}, which has no earlier row")
+            layers.modules[name] = set(words.split())
+            layers.purposes[f"cmd/modules/{name}"] = purpose.rstrip('" ')
+            continue
         if purpose:
             layers.purposes[name] = purpose.rstrip('" ')
         if words.split() == [".."]:
@@ -72,6 +91,11 @@ def violation(layers: Layers, file: str, header: str) -> str | None:
         return f"{source} has no row in layers.txt"
     if header.startswith(".") or posixpath.normpath(header) != header:
         return "the path of an include starts at the top of the tree"
+    user, used = module_of(file), module_of(header)
+    if user and user not in layers.modules:
+        return f"the module {user} has no row in layers.txt"
+    if used and used != user and used not in layers.modules.get(user or "", ()):
+        return f"{f'the module {user}' if user else 'the core'} may not include the module {used}"
     if header.split("/")[0] in (*TOP_FOLDERS, "test"):
         return None if target == source or target in layers.allowed[source] else f"{source} may not include {target}"
     for pattern, files in layers.libraries.items():
@@ -87,11 +111,24 @@ def includes(root: pathlib.Path) -> Iterator[tuple[str, int, str]]:
                 yield str(path.relative_to(root)), number, found[1]
 
 
-def forbidden_calls(layers: Layers, root: pathlib.Path) -> Iterator[str]:
+def code_of(root: pathlib.Path) -> dict[str, str]:
+    """Return each source without its comments and strings."""
+    paths = sorted(p for top in TOP_FOLDERS for p in (root / top).rglob("*") if p.suffix in (".c", ".h", ".def"))
+    return {str(p.relative_to(root)): NOT_CODE.sub(lambda m: "\n" * m[0].count("\n"), p.read_text()) for p in paths}
+
+
+def forbidden_declarations(codes: dict[str, str]) -> Iterator[str]:
+    """Without a module's header, a file can take a symbol only if the core declares it."""
+    owners = {name: module for f, code in codes.items() if (module := module_of(f)) for name in DEFINED.findall(code)}
+    for file, code in codes.items():
+        if not module_of(file):
+            declared = {name for text in DECLARED.findall(code) for name in re.findall(r"\w+(?=[(\[,]|$)", text)}
+            yield from (f"{file}: declares {n} of the module {owners[n]}" for n in sorted(declared & owners.keys()))
+
+
+def forbidden_calls(layers: Layers, codes: dict[str, str]) -> Iterator[str]:
     confined = re.compile("|".join(fnmatch.translate(pattern) for pattern in layers.calls) or "$^")
-    for path in sorted(p for top in TOP_FOLDERS for p in (root / top).rglob("*.c")):
-        file = str(path.relative_to(root))
-        code = NOT_CODE.sub(lambda found: "\n" * found[0].count("\n"), path.read_text())
+    for file, code in ((file, code) for file, code in codes.items() if file.endswith(".c")):
         for name in sorted(filter(confined.match, set(CALL.findall(code)))):
             files = [f for pattern, some in layers.calls.items() if fnmatch.fnmatch(name, pattern) for f in some]
             if not any(fnmatch.fnmatch(file, f) for f in files):
@@ -101,7 +138,8 @@ def forbidden_calls(layers: Layers, root: pathlib.Path) -> Iterator[str]:
 
 def check(layers: Layers, root: pathlib.Path) -> list[str]:
     wrong = [f"{f}:{n}: {header}: {why}" for f, n, header in includes(root) if (why := violation(layers, f, header))]
-    return wrong + list(forbidden_calls(layers, root))
+    codes = code_of(root)
+    return wrong + list(forbidden_calls(layers, codes)) + list(forbidden_declarations(codes))
 
 
 def with_current_map(layers: Layers, page: str) -> str:

@@ -175,7 +175,7 @@ def metrics(text: str) -> Iterator[tuple[str, str, str]]:
 def metrics_page(sources: Sources) -> str:
     sections: dict[str, list[str]] = {"Agent": [], "Server": [], "Agent and server": []}
     for path, text in sources.items():
-        title = "Agent and server" if path in OF_BOTH else "Server" if path.startswith("cmd/server/") else "Agent"
+        title = "Agent and server" if path in OF_BOTH else "Server" if "/server/" in path else "Agent"
         if path.endswith(".c"):
             sections[title] += [f"| `{name}` | {kind} | {help_text} |\n" for name, kind, help_text in metrics(text)]
     page = METRICS_HEAD

@@ -74,7 +74,7 @@ if [ -n "$scripts" ] && ! command -v npm >/dev/null; then
 elif [ -n "$scripts" ]; then
     install_tools
     run "$scripts" . env NODE_PATH=build/eslint/node_modules $eslint -c test/lint/eslint.config.js || code=1
-    if echo "$scripts" | grep -q '^cmd/console/'; then
+    if echo "$scripts" | grep -q '^cmd/modules/console/page/'; then
         $tsc -p test/lint/tsconfig.json || code=1
     fi
 fi

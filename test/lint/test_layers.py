@@ -1,5 +1,7 @@
 """The check of includes reports what layers.txt forbids, and the maps of the tree are current."""
 
+import re
+
 import pytest
 
 import layers
@@ -76,7 +78,8 @@ def test_calls_that_can_wait_are_confined(tmp_path, file, line, is_allowed):
 
 def test_every_folder_with_sources_has_a_sentence():
     sources = [path for top in layers.TOP_FOLDERS for path in (layers.ROOT / top).rglob("*.[ch]")]
-    assert set(TABLE.purposes) == {str(path.parent.relative_to(layers.ROOT)) for path in sources}
+    folders = {str(path.parent.relative_to(layers.ROOT)) for path in sources}
+    assert set(TABLE.purposes) == {re.sub(r"(cmd/modules/\w+)/.*", r"\1", folder) for folder in folders}
 
 
 @pytest.mark.parametrize("page", layers.MAPS)

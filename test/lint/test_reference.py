@@ -7,7 +7,9 @@ import reference
 
 SOURCES = reference.read_sources()
 # These look like metrics, but are names in Lua scripts and in Envoy's filters.
+XDS = re.compile("cmd/modules/(xds/|envoy/translate/|grpc/agent/xds_)")
 NO_METRICS = {"envoy_on", "envoy_on_request", "envoy_on_response", "istio_authn"}
+XDS = re.compile("cmd/modules/(xds/|envoy/translate/|grpc/agent/xds_)")
 NO_METRICS |= {"weft_namespace", "weft_service_port", "weft_protocol", "weft_version", "weft_label_"}  # Consul's meta
 
 
@@ -17,7 +19,7 @@ def test_the_page_is_what_the_sources_say(name):
 
 
 def test_no_metric_is_overlooked():
-    printers = [text for path, text in SOURCES.items() if path.endswith(".c") and not path.startswith("proxy/xds/")]
+    printers = [text for path, text in SOURCES.items() if path.endswith(".c") and not XDS.match(path)]
     named = {name for text in printers for name in re.findall(rf'"(?:# HELP )?({reference.NAME})["{{ ]', text)}
     assert named - NO_METRICS == set(re.findall(r"(?m)^\| `(\w+)`", reference.metrics_page(SOURCES)))
 

@@ -8,9 +8,9 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 # These files read the output or the language of other programs, or what a release has stored.
 READERS = {
     "cmd/agent/capture/nft.c",
-    "cmd/server/envoy/envoy_status.c",
+    "cmd/modules/envoy/server/envoy_status.c",
     "cmd/server/storage/member_output.c",
-    "cmd/server/traffic/history/history.c",
+    "cmd/modules/traffic/server/history/history.c",
     "mesh/format/yaml.c",
     "store/etcd/client.c",
 }

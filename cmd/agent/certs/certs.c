@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/certs/certs.h"
-#include "cmd/agent/certs/grpc_files.h"
+#include "cmd/modules/grpc/agent/grpc_files.h"
 #include "cmd/agent/certs/recovery.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"

@@ -1,7 +1,7 @@
 #include "cmd/agent/config/identity_keys.h"
 
+#include "cmd/modules/workload/common/service_jwt.h"
 #include "mesh/schema/identity.h"
-#include "pki/service_jwt.h"
 
 static bool gives_credentials(const struct local_service *s)
 {

@@ -33,7 +33,7 @@
 #include "cmd/agent/config/shared_ports.h"
 #include "mesh/base/limits.h"
 #include "mesh/document/settings.h"
-#include "mesh/kinds/gateway_api.h"
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/locality.h"

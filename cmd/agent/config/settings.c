@@ -16,7 +16,7 @@
 #include "mesh/document/encode.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
-#include "mesh/gossip/gossip.h"
+#include "cmd/modules/gossip/swim/gossip.h"
 #include "mesh/kinds/common.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"

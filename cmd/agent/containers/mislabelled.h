@@ -11,7 +11,7 @@
  */
 #pragma once
 
-#include "cmd/agent/containers/container_list.h"
+#include "cmd/modules/docker/agent/container_list.h"
 #include "mesh/schema/model.h"
 
 /* Limit (Capture): Closed ports of a container whose labels cannot be used.

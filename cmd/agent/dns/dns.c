@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "cmd/agent/dns/consul_lookups.h"
+#include "cmd/modules/consul/agent/consul_lookups.h"
 #include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/problems.h"

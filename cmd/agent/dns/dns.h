@@ -18,7 +18,7 @@
  */
 #pragma once
 
-#include "cmd/agent/dns/consul_names.h"
+#include "cmd/modules/consul/agent/consul_names.h"
 #include "mesh/base/addr.h"
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"

@@ -4,12 +4,12 @@
 
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/audit_queue.h"
-#include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/readiness.h"
 #include "cmd/agent/health/withdrawals.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
+#include "cmd/modules/deploy/agent/deploys.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"

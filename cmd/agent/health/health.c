@@ -3,15 +3,15 @@
 #include <stdio.h>
 
 #include "cmd/agent/disk/state_file.h"
-#include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/probe.h"
 #include "cmd/agent/health/readiness.h"
 #include "cmd/agent/health/role_run.h"
-#include "cmd/agent/health/site_check.h"
 #include "cmd/agent/health/withdrawals.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
+#include "cmd/modules/deploy/agent/deploys.h"
+#include "cmd/modules/sites/agent/site_check.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/metric_text.h"

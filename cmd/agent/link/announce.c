@@ -1,10 +1,8 @@
 /* What the agent reports without being asked: the hello, its services, its problems and its
  * callers. */
 #include "cmd/agent/certs/certs.h"
-#include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
-#include "cmd/agent/health/neighbours.h"
 #include "cmd/agent/health/withdrawals.h"
 #include "cmd/agent/link/member_callers.h"
 #include "cmd/agent/link/session.h"
@@ -12,6 +10,8 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/transition.h"
+#include "cmd/modules/deploy/agent/deploys.h"
+#include "cmd/modules/gossip/agent/neighbours.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/role_holder.h"

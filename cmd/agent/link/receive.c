@@ -2,16 +2,16 @@
 #include <stdio.h>
 
 #include "cmd/agent/certs/certs.h"
-#include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/health/drains.h"
-#include "cmd/agent/health/neighbours.h"
 #include "cmd/agent/link/membership.h"
 #include "cmd/agent/link/pages.h"
 #include "cmd/agent/link/requests.h"
 #include "cmd/agent/link/session.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/reserve.h"
+#include "cmd/modules/gossip/agent/neighbours.h"
+#include "cmd/modules/workload/agent/jwts.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "cmd/agent/capture/bridges.h"
-#include "cmd/agent/containers/container_services.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/containers/published_ports.h"
 #include "cmd/agent/firewall/firewall_packet.h"
@@ -14,6 +13,7 @@
 #include "cmd/agent/ports/container_ports.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/state/state.h"
+#include "cmd/modules/docker/agent/container_services.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/local_address.h"

@@ -1,11 +1,11 @@
 #include "cmd/agent/ports/port_policies.h"
 
+#include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/catalog/selectors.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/protection.h"
-#include "mesh/kinds/wasm.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/snapshot.h"
 

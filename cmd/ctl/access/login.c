@@ -5,14 +5,14 @@
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
-#include "cmd/cli/id_token.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/secret_input.h"
 #include "cmd/cli/table.h"
 #include "cmd/cli/token_file.h"
-#include "cmd/ctl/access/login_provider.h"
+#include "cmd/modules/providers/cli/id_token.h"
+#include "cmd/modules/providers/cli/login_provider.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/secret.h"
 #include "mesh/format/json.h"

@@ -6,10 +6,10 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
-#include "cmd/ctl/diagnose/call_figures.h"
 #include "cmd/ctl/diagnose/joined_calls.h"
 #include "cmd/ctl/diagnose/requests.h"
 #include "cmd/ctl/time_flag.h"
+#include "cmd/modules/traffic/cli/call_figures.h"
 
 #define COUNTS_ROWS 20000 /* the most that a server sends */
 

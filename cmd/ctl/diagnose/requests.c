@@ -5,10 +5,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cmd/cli/local_envoy.h"
 #include "cmd/cli/machine.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/diagnose/left_running.h"
+#include "cmd/modules/envoy/cli/local_envoy.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 

@@ -10,7 +10,7 @@
 #pragma once
 
 #include "cmd/agent/config/settings.h"
-#include "cmd/cli/local_envoy.h"
+#include "cmd/modules/envoy/cli/local_envoy.h"
 #include "mesh/base/arena.h"
 
 enum doctor_severity { DOCTOR_FINE, DOCTOR_SKIPPED, DOCTOR_WARNING, DOCTOR_ERROR };

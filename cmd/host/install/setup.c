@@ -8,7 +8,7 @@
 #include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/host_setup.h"
 #include "cmd/agent/host/saved_rules.h"
-#include "cmd/host/install/envoy_unit.h"
+#include "cmd/modules/envoy/cli/envoy_unit.h"
 #include "mesh/os/file.h"
 #include "mesh/os/spawn.h"
 

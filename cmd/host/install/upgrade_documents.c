@@ -1,9 +1,9 @@
 #include "cmd/host/install/upgrade_documents.h"
 
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/map.h"
-#include "mesh/derive/derive.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/kinds.h"
 

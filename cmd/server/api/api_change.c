@@ -7,14 +7,14 @@
  *     ASKING    a dry run waits for the agents' calls of the last hour
  *     QUEUED    the change waits for its turn, or is being made
  *     then the response is written in slices */
+#include "cmd/modules/envoy/server/envoy_warning.h"
+#include "cmd/modules/sites/server/site_watch.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/dispatch/api_slices.h"
 #include "cmd/server/api/dispatch/operation.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/bypass_warning.h"
-#include "cmd/server/api/routes/envoy_warning.h"
-#include "cmd/server/api/routes/site_watch.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/change/change_queue.h"

@@ -7,6 +7,7 @@
  * editor's own services. */
 #include "cmd/server/auth/confine.h"
 
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "cmd/server/auth/confine_parts.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/limits.h"
@@ -15,7 +16,6 @@
 #include "mesh/expr/match.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
-#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"

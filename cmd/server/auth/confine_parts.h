@@ -2,10 +2,10 @@
  * the editor's and checks single fields. */
 #pragma once
 
+#include "cmd/modules/gateway_api/derive/sharing.h"
 #include "cmd/server/auth/confine.h"
 #include "mesh/base/multimap.h"
 #include "mesh/catalog/root_trust.h"
-#include "mesh/derive/sharing.h"
 
 struct registry_workload;
 struct schema;

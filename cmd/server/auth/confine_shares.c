@@ -3,10 +3,10 @@
  * The documents then no longer show that the host is shared, so a row of the store does. It is
  * written before the change that takes such a route away, and lasts until an administrator deletes
  * the team's routes for the host, or the team gives up a host that it has whole. */
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "cmd/server/auth/confine_parts.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/document/encode.h"
-#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/os/log.h"
 #include "store/records/share_rows.h"

@@ -1,6 +1,6 @@
 #include "cmd/server/certs/authority_row.h"
 
-#include "cmd/server/certs/jwt_signer.h"
+#include "cmd/modules/workload/server/jwt_signer.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/secret.h"
 #include "mesh/os/log.h"

@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/certs/authority_row.h"
-#include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/map.h"

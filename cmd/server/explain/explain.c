@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/explain/explain_address.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
@@ -12,7 +13,6 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/compile/compile.h"
 #include "mesh/compile/unknown.h"
-#include "mesh/derive/derive.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/kinds.h"

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/explain/compiled_views.h"
 #include "cmd/server/explain/explain.h"
 #include "cmd/server/publish/host_view.h"
@@ -11,7 +12,6 @@
 #include "cmd/server/session/session.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/text.h"
-#include "mesh/derive/derive.h"
 #include "mesh/view/view_cache.h"
 #include "store/records/registry.h"
 

@@ -35,7 +35,7 @@ struct impact {
     const struct api_caller *reader;     /* only the hosts that it may read are examined */
     const struct peer_query *peer_query; /* of the hosts at other servers; may be NULL */
     const struct peer_query_host *(*find_elsewhere)(const struct peer_query *q, struct str host_id);
-    /* The names of hosts with Envoy, or NULL, and the judge of each (cmd/server/envoy/envoys.h). */
+    /* The names of hosts with Envoy, or NULL, and the judge of each (cmd/modules/envoy/server/envoys.h). */
     const struct node *envoys;
     bool (*would_drain)(const struct server_state *s, const struct registry_host *h,
                         const struct catalog *const catalogs[2], struct view_cache *const views[2]);

@@ -1,11 +1,11 @@
 #include "cmd/server/explain/kept_rules.h"
 
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/auth/role.h"
 #include "cmd/server/explain/openings.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
-#include "mesh/derive/derive.h"
 #include "mesh/document/decode.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/virtual_service.h"

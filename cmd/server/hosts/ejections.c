@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "cmd/server/hosts/gossip_zones.h"
+#include "cmd/modules/gossip/server/gossip_zones.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/registration.h"
 #include "cmd/server/session/session.h"

@@ -12,7 +12,7 @@
 #include "cmd/server/hosts/enrol_bodies.h"
 #include "cmd/server/hosts/host_group.h"
 #include "cmd/server/hosts/join_address.h"
-#include "cmd/server/provider/admission.h"
+#include "cmd/modules/providers/server/admission.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/session/removed_hosts.h"
 #include "cmd/server/state/reply.h"

@@ -1,4 +1,5 @@
 /* Join tokens: their restrictions, and the join string that is printed once. */
+#include "cmd/modules/providers/server/provider_rows.h"
 #include "cmd/server/auth/role.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/peers/peers.h"
@@ -10,7 +11,6 @@
 #include "pki/key.h"
 #include "pki/token.h"
 #include "store/records/ledger.h"
-#include "store/records/provider_rows.h"
 #include "store/records/registry.h"
 
 /* Limit (Hosts): Lifetime of a join token. If exceeded: It is not created. */

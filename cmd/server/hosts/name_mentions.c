@@ -1,10 +1,10 @@
 #include "cmd/server/hosts/name_mentions.h"
 
+#include "cmd/modules/gateway_api/derive/verdicts.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/root_trust.h"
-#include "mesh/derive/verdicts.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/mesh_config.h"

@@ -4,8 +4,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/modules/workload/server/jwt_signer.h"
 #include "cmd/server/certs/authority_row.h"
-#include "cmd/server/certs/jwt_signer.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/secret.h"

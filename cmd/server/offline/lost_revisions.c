@@ -1,9 +1,9 @@
 #include "cmd/server/offline/lost_revisions.h"
 
+#include "cmd/modules/envoy/server/envoy_rows.h"
 #include "mesh/analysis/access_change.h"
 #include "mesh/base/bounded.h"
 #include "store/records/absence.h"
-#include "store/records/envoy_rows.h"
 #include "store/records/hold_rows.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"

@@ -10,8 +10,8 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/cli/unit.h"
+#include "cmd/modules/acme/server/acme_settings.h"
 #include "cmd/server/offline/init_parts.h"
-#include "cmd/server/state/acme_settings.h"
 #include "cmd/server/storage/own_member.h"
 #include "mesh/document/settings.h"
 #include "mesh/os/file.h"

@@ -2,10 +2,10 @@
 
 #include <string.h>
 
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/base/array.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
-#include "mesh/derive/derive.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/kinds.h"

@@ -1,6 +1,6 @@
 /* The stored marks of failing instances, as every server knows them.
  *
- * Flow:      the writer stores them (cmd/server/traffic/detect/failing.h). Every server follows the
+ * Flow:      the writer stores them (cmd/modules/traffic/server/detect/failing.h). Every server follows the
  *            rows, and publishes for each instance until when it is marked.
  * Ownership: publish.c owns it. Rows are valid until the next commit or the end of the turn.
  * Errors:    while the rows cannot be read, there are no marks.

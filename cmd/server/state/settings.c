@@ -4,13 +4,13 @@
 #include <stdio.h>
 
 #include "cmd/cli/command.h"
-#include "cmd/server/state/acme_settings.h"
+#include "cmd/modules/acme/server/acme_settings.h"
 #include "mesh/document/settings.h"
 #include "mesh/os/file.h"
 #include "mesh/os/server_account.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/service_name.h"
-#include "pki/service_jwt.h"
+#include "cmd/modules/workload/common/service_jwt.h"
 #include "pki/token.h"
 #include "proxy/wire/http.h"
 #include "store/records/registry.h"

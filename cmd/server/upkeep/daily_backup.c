@@ -1,8 +1,8 @@
 #include "cmd/server/upkeep/daily_backup.h"
 
+#include "cmd/modules/workload/server/jwt_signer.h"
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/certs/authority_row.h"
-#include "cmd/server/certs/jwt_signer.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/hold.h"
 #include "cmd/server/upkeep/backup_folder.h"

@@ -1,7 +1,8 @@
 /* The table of what has an end. Certificates that documents name, and those of an operator's own
  * etcd, are reported by the agent or server that reads their files. */
+#include "cmd/modules/providers/server/provider_rows.h"
+#include "cmd/modules/providers/server/providers.h"
 #include "cmd/server/certs/rotation.h"
-#include "cmd/server/provider/providers.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/storage/etcd_authority.h"
 #include "cmd/server/upkeep/expiries.h"
@@ -11,7 +12,6 @@
 #include "pki/ca.h"
 #include "store/records/ledger.h"
 #include "store/records/operator_rows.h"
-#include "store/records/provider_rows.h"
 #include "store/store.h"
 
 #define LONG_LIVED_MS      (7 * CA_DAY_MS)  /* a shorter token is made for one occasion */

@@ -1,6 +1,6 @@
 /* What stands out in the calls of this host alone, for `weft status` on a machine without a server:
  * services whose calls have failed, were rejected or have waited within the last minute. The server
- * judges by the same shares, and knows more (cmd/server/traffic/detect/findings.h).
+ * judges by the same shares, and knows more (cmd/modules/traffic/server/detect/findings.h).
  *
  * Threads:   the control thread.
  * Limits:    CALL_VERDICTS_MAX services.

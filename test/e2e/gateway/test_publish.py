@@ -1,4 +1,4 @@
-"""weft publish, with certificates from a Pebble. test/unit/cmd/operation/site/plan_test.c has the bad input."""
+"""weft publish, with certificates from a Pebble. test/unit/cmd/modules/sites/plan/plan_test.c has the bad input."""
 
 import concurrent.futures
 import datetime

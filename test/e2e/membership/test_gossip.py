@@ -1,4 +1,4 @@
-"""Members of mesh/gossip and Debian's serf in one pool, on addresses of loopback in a namespace of its own. CHECK_LONG
+"""Members of cmd/modules/gossip/swim and Debian's serf in one pool, on addresses of loopback in a namespace of its own. CHECK_LONG
 runs what takes minutes: twelve members with lost packets and in two halves (docs/development/testing.md)."""
 import base64
 import json

@@ -1,4 +1,4 @@
-# Every kind of rule that is translated for Envoy, for test_envoy.py: together they use each field of proxy/xds/messages.def.
+# Every kind of rule that is translated for Envoy, for test_envoy.py: together they use each field of cmd/modules/xds/messages.def.
 apiVersion: mesh.istio.io/v1alpha1
 kind: MeshConfig
 metadata: {name: default, namespace: istio-system}

@@ -120,7 +120,7 @@ def test_all_apis_carry_the_same_resources(everything):
 
 def table():
     """id -> (message or enum, [(macro, name, number, form or id)]) of messages.def."""
-    types = re.findall(r'^TYPE\((\w+), "(.*?)",(.*?)\)$', (ROOT / "proxy/xds/messages.def").read_text(), re.M | re.S)
+    types = re.findall(r'^TYPE\((\w+), "(.*?)",(.*?)\)$', (ROOT / "cmd/modules/xds/messages.def").read_text(), re.M | re.S)
     return {key: (name, re.findall(r"(\w+)\((\w+), (\d+)(?:, (\w+))?", rows)) for key, name, rows in types}
 
 

@@ -2,12 +2,12 @@
 
 #include <string.h>
 
+#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/api/dispatch/forward.h"
 #include "cmd/server/api/dispatch/input_check.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/local_user.h"
-#include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"

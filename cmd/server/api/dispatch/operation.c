@@ -7,7 +7,7 @@
 
 #include "cmd/cli/call.h"
 #include "cmd/cli/delegate.h"
-#include "cmd/operation/site/tree.h"
+#include "cmd/operation/tree.h"
 #include "cmd/server/api/dispatch/dispatch.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/duration.h"

@@ -1,9 +1,9 @@
 #include "cmd/server/api/dispatch/peer_query.h"
 
+#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/api/call/api_call.h"
 #include "cmd/server/api/problems/listening.h"
 #include "cmd/server/api/problems/server_problems.h"
-#include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/plain_callers.h"

@@ -1,7 +1,7 @@
 #include "cmd/server/api/problems/listening.h"
 
+#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/change/registered.h"
-#include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/elsewhere.h"
 #include "cmd/server/session/session.h"

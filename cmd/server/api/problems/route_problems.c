@@ -1,7 +1,7 @@
 #include "cmd/server/api/problems/route_problems.h"
 
+#include "cmd/modules/gateway_api/derive/verdicts.h"
 #include "mesh/catalog/catalog.h"
-#include "mesh/derive/verdicts.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/site.h"

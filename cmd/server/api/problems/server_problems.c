@@ -2,15 +2,15 @@
 
 #include <sys/stat.h>
 
+#include "cmd/modules/acme/server/acme.h"
+#include "cmd/modules/gateway_api/server/document_status.h"
+#include "cmd/modules/providers/server/providers.h"
+#include "cmd/modules/sites/server/site_problems.h"
 #include "cmd/server/api/call/api_call.h"
-#include "cmd/server/api/problems/document_status.h"
 #include "cmd/server/api/problems/role_problems.h"
 #include "cmd/server/api/problems/route_problems.h"
-#include "cmd/server/api/problems/site_problems.h"
 #include "cmd/server/api/problems/unsafe_documents.h"
-#include "cmd/server/certs/acme.h"
 #include "cmd/server/peers/peers.h"
-#include "cmd/server/provider/providers.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/hold.h"

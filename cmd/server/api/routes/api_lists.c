@@ -1,11 +1,11 @@
 /* Responses that list hosts, services or certificates: each one that existed at the start, in its
  * state when its slice is written. */
+#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/api/call/api_page.h"
 #include "cmd/server/api/dispatch/api_slices.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/auth/read_access.h"
-#include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/bounded.h"

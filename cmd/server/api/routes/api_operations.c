@@ -3,9 +3,9 @@
 #include "cmd/server/api/routes/api_operations.h"
 
 #include "cmd/cli/tell.h"
+#include "cmd/modules/sites/common/publish.h"
 #include "cmd/operation/allow.h"
-#include "cmd/operation/publish.h"
-#include "cmd/operation/site/tree.h"
+#include "cmd/operation/tree.h"
 #include "cmd/server/api/dispatch/operation.h"
 
 /* Limit (Documents): Values in a request for a site, such as hosts and allowed addresses.
@@ -27,7 +27,7 @@ const struct request_member api_site_body[] = {
     {"hosts", REQUEST_TEXTS, .about = "Further host names."},
 #define SETTING(id, member, flag, letter, kind, value, removal, separator, help)                   \
     {member, TYPE_OF_##kind, .about = help FORM_OF_##kind(value)},
-#include "cmd/operation/site/settings.def"
+#include "cmd/modules/sites/plan/settings.def"
 #undef SETTING
     {0},
 };

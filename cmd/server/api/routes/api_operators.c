@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 
+#include "cmd/modules/providers/server/login.h"
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/created.h"
 #include "cmd/server/hosts/enrol.h"
-#include "cmd/server/provider/login.h"
 #include "cmd/server/session/hold.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/secret.h"

@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
+#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/api/dispatch/peer_query.h"
-#include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/storage/storage.h"

@@ -1,5 +1,6 @@
 /* What the API says about single services: their description, those that every member may call, and
  * those that a host takes with it or loses when it leaves. */
+#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/explain/compiled_views.h"
@@ -12,7 +13,6 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/gateway.h"
-#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/trust_domains.h"

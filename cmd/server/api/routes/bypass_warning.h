@@ -1,5 +1,5 @@
 /* The warning of a change about callers that will not follow its routes, because they call by
- * address (cmd/server/traffic/bypass.h).
+ * address (cmd/modules/traffic/server/bypass.h).
  *
  * Threads:   the server's loop.
  */

@@ -1,12 +1,12 @@
 #include "cmd/server/api/routes/export_routes.h"
 
+#include "cmd/modules/gateway_api/derive/nodes.h"
+#include "cmd/modules/gateway_api/derive/references.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/bounded.h"
 #include "mesh/catalog/catalog.h"
-#include "mesh/derive/nodes.h"
-#include "mesh/derive/references.h"
 #include "mesh/document/encode.h"
 
 struct route_export {

@@ -12,11 +12,11 @@
  * has had work.
  *
  * SEEDS=N in the environment runs more seeds. */
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/explain/compiled_views.h"
 #include "cmd/server/explain/explain.h"
 #include "mesh/base/bounded.h"
 #include "mesh/compile/compile.h"
-#include "mesh/derive/derive.h"
 #include "test/unit/fixtures/random_document.h"
 #include "test/unit/fixtures/team_world.h"
 

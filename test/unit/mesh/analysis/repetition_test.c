@@ -1,5 +1,5 @@
 /* The limit of what documents repeat: for a change, and for a mesh that is over it already. */
-#include "mesh/derive/verdicts.h"
+#include "cmd/modules/gateway_api/derive/verdicts.h"
 #include "test/unit/fixtures/derive_world.h"
 
 #define ISTIO(kind, name, spec) ONE("networking.istio.io/v1", kind, "infra", name, spec)

@@ -1,7 +1,7 @@
 /* Which changes of a site let requests avoid a policy. */
 #include "mesh/analysis/validate_set.h"
 
-#include "mesh/derive/derive.h"
+#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/document/copy.h"
 #include "test/unit/fixtures/doc_world.h"
 

@@ -1,12 +1,12 @@
 /* Revocations, from the change of a host to the rows that agents are sent. */
 #include "cmd/server/hosts/ejections.h"
 
+#include "cmd/modules/envoy/server/envoy_rows.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/ejection.h"
 #include "mesh/schema/identity.h"
 #include "pki/holder.h"
 #include "proxy/wire/revoked.h"
-#include "store/records/envoy_rows.h"
 #include "test/unit/fixtures/server_world.h"
 
 #define DAY_MS (24ll * 3600 * 1000)

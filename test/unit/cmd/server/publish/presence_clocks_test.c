@@ -1,6 +1,6 @@
 /* Silence of the server removes no live host, and dead hosts are removed in the end. */
-#include "cmd/server/traffic/history/history.h"
-#include "cmd/server/traffic/history/reach.h"
+#include "cmd/modules/traffic/server/history/history.h"
+#include "cmd/modules/traffic/server/history/reach.h"
 #include "test/unit/fixtures/server_world.h"
 
 #define MINUTE    60000ll

@@ -1,0 +1,108 @@
+#include "cmd/modules/envoy/server/envoy_warning.h"
+
+#include "cmd/modules/envoy/server/envoys.h"
+#include "cmd/server/api/call/api_call.h"
+#include "cmd/server/auth/read_access.h"
+#include "cmd/server/change/change.h"
+#include "cmd/server/explain/impact.h"
+#include "cmd/server/publish/presence.h"
+
+/* One that is away follows when it returns. */
+static bool has_envoy(const struct api_call *c, const struct registry_host *h)
+{
+    const struct presences *presences = c->server->presences;
+
+    return envoy_of(c->api->envoys, h->id) || presence_has_envoy(presences, h->id) ||
+           (!presence_has_agent(presences, h->id) && envoy_record_exists(c->server, h->id));
+}
+
+/* The names of the hosts with Envoy that the caller may see. */
+static struct node *list_hosts(const struct api_call *c, struct arena *a)
+{
+    const struct registry *registry = c->server->registry;
+    struct node *names = node_new(a, NODE_LIST);
+    const struct registry_host *h;
+
+    for (size_t i = 0; (h = registry_host_each(registry, &i));) {
+        if (h->state == REGISTRY_ACTIVE && has_envoy(c, h) &&
+            read_access_allows_host(&c->caller, registry, h->id))
+            node_append(names, node_string(a, arena_str(a, h->name)));
+    }
+    return names;
+}
+
+/* Such as "edge and 2 more". The list is not empty. */
+static struct str name_hosts(const struct node *names, struct arena *a)
+{
+    struct str first = names->first->text;
+
+    for (const struct node *n = names->first; n; n = n->next)
+        first = str_cmp(n->text, first) < 0 ? n->text : first;
+    return names->count > 1 ? arena_printf(a, "%.*s and %zu more", STR_ARG(first), names->count - 1)
+                            : first;
+}
+
+/* What the drains on these hosts mean. */
+static struct str describe_drains(const struct server_state *s, const struct node *names,
+                                  struct arena *a)
+{
+    struct node *slow = node_new(a, NODE_LIST);
+
+    for (const struct node *n = names->first; n; n = n->next) {
+        const struct registry_host *h = registry_host_named(s->registry, n->text);
+
+        if (h && !envoy_record_has_short_drain(s, h->id))
+            node_append(slow, node_string(a, n->text));
+    }
+    if (slow->count == 0)
+        return STR("allowed streams there end too, within 45 s, and must reconnect");
+    return arena_printf(
+        a, "allowed streams there end too, and must reconnect. Envoy on %.*s " ENVOY_SLOW_DRAIN,
+        STR_ARG(name_hosts(slow, a)));
+}
+
+void envoy_warning_prepare(const struct api_call *c, const struct change *x, struct impact *m)
+{
+    m->envoys = x->findings.errors ? NULL : list_hosts(c, x->arena);
+    m->would_drain = envoy_would_drain;
+}
+
+void envoy_warning_add(const struct api_call *c, struct change *x, const struct impact *m)
+{
+    if (m->drained->count > 0)
+        findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
+                     "Envoy on %.*s drains the listeners from which this change takes access away, "
+                     "or whose filters it changes",
+                     STR_ARG(name_hosts(m->drained, x->arena)))
+            ->hint = describe_drains(c->server, m->drained, x->arena);
+}
+
+struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a)
+{
+    const struct node *hosts = list_hosts(c, a);
+
+    if (hosts->count == 0)
+        return STR_NONE;
+    return arena_printf(
+        a, "Envoy on %.*s drains the listeners that may have a connection with the host; %.*s",
+        STR_ARG(name_hosts(hosts, a)), STR_ARG(describe_drains(c->server, hosts, a)));
+}
+
+struct str envoy_warning_name_hosts(const struct api_call *c, struct arena *a)
+{
+    const struct node *hosts = list_hosts(c, a);
+
+    return hosts->count > 0 ? name_hosts(hosts, a) : STR_NONE;
+}
+
+struct str envoy_warning_of_removal(const struct api_call *c, struct str name, struct arena *a)
+{
+    const struct str hosts = envoy_warning_name_hosts(c, a);
+
+    if (hosts.n == 0)
+        return STR_NONE;
+    return arena_printf(a,
+                        "Envoy on %.*s keeps the streams and TCP connections that the host has "
+                        "open; to end them: weft host eject %.*s",
+                        STR_ARG(hosts), STR_ARG(name));
+}

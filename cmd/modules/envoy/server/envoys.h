@@ -1,0 +1,55 @@
+/* Hosts whose proxy is an Envoy. They join like any host. The server compiles their configuration,
+ * generates their keys, and serves both by xDS.
+ *
+ * Flow:      HTTP/2 connections to the TLS port speak ADS (cmd/modules/xds); api_xds.c serves Envoys that
+ *            poll. The first request describes the host (cmd/modules/envoy/translate/node.h). After a change,
+ *            each turn of the loop reconfigures one affected Envoy (cmd/modules/envoy/translate/config.h),
+ *            which gets the result in steps (cmd/modules/envoy/translate/rollout.h).
+ * Agents:    a host has either an agent or an Envoy. The agent takes precedence, so starting it is
+ *            enough to migrate.
+ * Servers:   keys stay with the server that the Envoy is connected to. The writer stores the
+ *            registration and signs; the Envoy keeps its configuration until both are done.
+ * Ownership: the server's. Only registrations, the ledger of certificates and a record of what each
+ *            Envoy grants are stored.
+ * Threads:   the server's loop.
+ */
+#pragma once
+
+#include "cmd/server/state/state.h"
+#include "mesh/format/json_writer.h"
+#include "mesh/schema/envoy_drain.h"
+
+/* What is said of an Envoy that is not known to have a short drain time. */
+#define ENVOY_SLOW_DRAIN                                                                           \
+    "may keep a refused stream for ten minutes: check that its unit has " ENVOY_DRAIN_FLAGS        \
+    ", and restart it"
+
+struct catalog;
+struct envoy;
+struct envoys;
+struct io;
+struct registry_host;
+struct serve_request;
+struct view_cache;
+
+struct envoys *envoys_new(struct server_state *s, struct err *err) MUST_USE;
+void envoys_free(struct envoys *all); /* NULL is fine */
+
+/* A connection of HTTP/2 to the TLS port, as for serve_options.on_http2. */
+void envoys_accept(struct envoys *all, const struct serve_request *who, struct io *io);
+void envoys_recertify(struct envoys *all); /* call when the issuer or the roots have changed */
+void envoys_disconnect(struct envoys *all, const char *why);
+size_t envoys_count(const struct envoys *all); /* that are connected */
+
+/* NULL unless it is connected */
+const struct envoy *envoy_of(const struct envoys *all, struct str host_id);
+/* Does it use only the present roots, and certificates of the present issuer? */
+bool envoy_follows_authority(const struct envoy *e);
+void envoy_json(const struct envoy *e, struct json_writer *w); /* as session_json */
+
+/* Has an Envoy of this host ever been configured, by whichever server? */
+bool envoy_record_exists(const struct server_state *s, struct str host_id);
+bool envoy_record_has_short_drain(const struct server_state *s, struct str host_id);
+/* Would that Envoy drain a listener, if the second catalog replaced the first? */
+bool envoy_would_drain(const struct server_state *s, const struct registry_host *h,
+                       const struct catalog *const catalogs[2], struct view_cache *const views[2]);

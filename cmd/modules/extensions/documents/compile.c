@@ -1,0 +1,344 @@
+/* Compile TrafficExtensions and WasmPlugins (mesh/snapshot/extension.h). Matching is done here: a
+ * listener gets the extensions for its workload, port and direction.
+ */
+#include "mesh/compile/parts.h"
+#include "mesh/compile/shared_port.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/modules/extensions/documents/wasm.h"
+#include "mesh/base/hash.h"
+#include "mesh/base/text.h"
+#include "mesh/catalog/catalog.h"
+#include "mesh/format/json.h"
+#include "mesh/kinds/credential.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/protection.h"
+#include "mesh/schema/container_port.h"
+#include "mesh/snapshot/extension.h"
+
+#define CONFIG_BYTES (4u << 20) /* of pluginConfig as JSON: more than a document holds */
+
+/* A document that has code, of either kind. */
+struct candidate {
+    const struct object *object;
+    const struct policy_target *target;
+    enum extension_phase phase;
+    int32_t priority;
+    const struct traffic_selector *match;
+    size_t match_count;
+    const struct wasm_module *wasm; /* one of these two */
+    const struct lua_code *lua;
+    struct extension *made; /* shared by all listeners; NULL until one needs it */
+};
+
+/* ---- documents ---- */
+
+static enum extension_phase phase_of(const struct object *o, enum plugin_phase p)
+{
+    static const enum extension_phase phases[] = {[PHASE_UNSPECIFIED] = EXTENSION_LAST,
+                                                  [PHASE_AUTHN] = EXTENSION_AUTHN,
+                                                  [PHASE_AUTHZ] = EXTENSION_AUTHZ,
+                                                  [PHASE_STATS] = EXTENSION_STATS};
+
+    if (extension_annotation_is_true(&o->meta, BACKGROUND_ANNOTATION))
+        return EXTENSION_BACKGROUND;
+    return extension_annotation_is_true(&o->meta, FIRST_ANNOTATION) ? EXTENSION_FIRST : phases[p];
+}
+
+static struct candidate candidate_of_extension(const struct object *o)
+{
+    const struct traffic_extension *t = o->spec;
+
+    return (struct candidate){.object = o,
+                              .target = &t->target,
+                              .phase = phase_of(o, t->phase),
+                              .priority = t->priority,
+                              .match = t->match,
+                              .match_count = t->match_count,
+                              .wasm = t->wasm,
+                              .lua = t->lua};
+}
+
+static struct candidate candidate_of_plugin(const struct object *o)
+{
+    const struct wasm_plugin *p = o->spec;
+
+    return (struct candidate){.object = o,
+                              .target = &p->target,
+                              .phase = phase_of(o, p->phase),
+                              .priority = p->priority,
+                              .match = p->match,
+                              .match_count = p->match_count,
+                              .wasm = &p->module};
+}
+
+/* By phase, then the higher priority, then "name.namespace", as in Istio. */
+static int compare_candidates(const void *x, const void *y)
+{
+    const struct candidate *a = x, *b = y;
+    int names;
+
+    if (a->phase != b->phase)
+        return a->phase < b->phase ? -1 : 1;
+    if (a->priority != b->priority)
+        return a->priority > b->priority ? -1 : 1;
+    names = str_cmp(a->object->meta.name, b->object->meta.name);
+    return names ? names : str_cmp(a->object->meta.ns, b->object->meta.ns);
+}
+
+void compile_find_extensions(struct compiler *b)
+{
+    for (size_t i = 0; i < b->c->object_count; i++) {
+        const struct object *o = b->c->objects[i];
+        bool is_extension = o->meta.kind->id == KIND_TRAFFIC_EXTENSION;
+
+        if (!is_extension && o->meta.kind->id != KIND_WASM_PLUGIN)
+            continue;
+        if (!b->extensions)
+            b->extensions = ARENA_ARRAY(&b->tmp, b->c->object_count, struct candidate);
+        b->extensions[b->extension_count++] =
+            is_extension ? candidate_of_extension(o) : candidate_of_plugin(o);
+    }
+    if (b->extension_count > 1)
+        qsort(b->extensions, b->extension_count, sizeof(struct candidate), compare_candidates);
+}
+
+void compile_drop_extensions(struct compiler *b)
+{
+    for (size_t i = 0; i < b->extension_count; i++)
+        part_unref(b->extensions[i].made);
+}
+
+/* ---- what is run ---- */
+
+/* Istio's rule: a tag that names no version may have changed. */
+static bool always_pulls(const struct wasm_module *m)
+{
+    return m->pull == PULL_ALWAYS ||
+           (m->pull == PULL_UNSPECIFIED && str_ends(m->url, STR(":latest")));
+}
+
+/* Return "user:password" for a registry, or empty if the Credential is missing or has none. */
+static struct str login_of(const struct compiler *b, struct arena *a, struct str ns,
+                           struct str secret)
+{
+    const struct object *o =
+        secret.n > 0 ? catalog_object(b->c, KIND_CREDENTIAL, ns, secret) : NULL;
+    const struct credential *k = o ? o->spec : NULL;
+
+    return k && k->registry ? arena_printf(a, "%.*s:%.*s", STR_ARG(k->registry->username),
+                                           STR_ARG(k->registry->password))
+                            : STR_NONE;
+}
+
+static void fill_module(struct arena *a, const struct wasm_module *from,
+                        struct extension_module *to)
+{
+    struct buf b;
+
+    to->url = arena_str(a, from->url);
+    to->sha256 = arena_str(a, from->sha256);
+    to->plugin = arena_str(a, from->name);
+    to->always_pulls = always_pulls(from);
+    to->is_network = from->type == PLUGIN_NETWORK;
+    if (from->config) {
+        buf_init(&b, CONFIG_BYTES);
+        json_write(from->config, 0, &b);
+        to->config = arena_str(a, buf_str(&b));
+        buf_done(&b);
+    }
+    if (!from->vm || from->vm->env_count == 0)
+        return;
+    to->variables = ARENA_ARRAY(a, from->vm->env_count, struct extension_variable);
+    for (size_t i = 0; i < from->vm->env_count; i++) {
+        const struct wasm_env *e = &from->vm->env[i];
+
+        to->variables[to->variable_count++] = (struct extension_variable){
+            arena_str(a, e->name), arena_str(a, e->value), e->source == ENV_HOST};
+    }
+}
+
+static void fill_aliases(const struct compiler *b, const struct object_meta *m, struct extension *e)
+{
+    struct str all = labels_get(&m->annotations, STR(CLUSTERS_ANNOTATION));
+    struct arena *a = &e->part.arena;
+    struct cluster_alias alias;
+    size_t count = 0;
+
+    for (struct str rest = all; cluster_alias_next(&rest, &alias);)
+        count++;
+    e->aliases = ARENA_ARRAY(a, count + 1, struct extension_alias);
+    while (cluster_alias_next(&all, &alias)) {
+        struct str host = model_fqdn(a, alias.host, m->ns, b->c->domain);
+
+        e->aliases[e->alias_count++] = (struct extension_alias){
+            arena_str(a, alias.name),
+            arena_printf(a, "outbound|%u||%.*s", alias.port, STR_ARG(host))};
+    }
+}
+
+/* A length prefix keeps the encoding unambiguous. */
+static void add_text(struct buf *b, struct str s)
+{
+    buf_printf(b, "%zu:", s.n);
+    buf_add(b, s);
+}
+
+/* A module that may have changed at its URL is read again after any change of the document. */
+static uint64_t edition_of(const struct object *o, const struct extension_module *m)
+{
+    return m->always_pulls || str_starts_nocase(m->url, STR("file://")) ? o->digest : 0;
+}
+
+static struct str digest_of(struct arena *a, const struct object *o, const struct extension *e)
+{
+    const struct extension_module *m = &e->module;
+    uint8_t hash[HASH_BYTES];
+    struct buf b;
+
+    buf_init(&b, 2 * CONFIG_BYTES);
+    buf_printf(&b, "%d %d %d %d %d ", (int)e->kind, (int)e->phase, (int)e->failure, m->always_pulls,
+               m->is_network);
+    buf_printf(&b, "%d %llx ", e->guards, (unsigned long long)edition_of(o, m));
+    add_text(&b, e->name);
+    add_text(&b, e->code);
+    add_text(&b, m->url);
+    add_text(&b, m->sha256);
+    add_text(&b, m->plugin);
+    add_text(&b, m->login);
+    add_text(&b, m->config);
+    add_text(&b, m->vm_config);
+    for (size_t i = 0; i < e->alias_count; i++) {
+        add_text(&b, e->aliases[i].name);
+        add_text(&b, e->aliases[i].cluster);
+    }
+    for (size_t i = 0; i < m->variable_count; i++) {
+        buf_printf(&b, "%d ", m->variables[i].is_from_host);
+        add_text(&b, m->variables[i].name);
+        add_text(&b, m->variables[i].value);
+    }
+    hash_sha256(buf_str(&b), hash);
+    buf_done(&b);
+    return arena_hex(a, hash, sizeof(hash));
+}
+
+static struct extension *make_extension(const struct compiler *b, const struct candidate *c)
+{
+    static const enum extension_failure failures[] = {[FAIL_STRATEGY_CLOSE] = EXTENSION_REFUSES,
+                                                      [FAIL_STRATEGY_OPEN] = EXTENSION_PASSES,
+                                                      [FAIL_STRATEGY_RELOAD] = EXTENSION_RELOADS};
+    struct extension *e = part_new(sizeof(*e));
+    struct arena *a = &e->part.arena;
+    const struct object_meta *m = &c->object->meta;
+
+    e->name = arena_printf(a, "%s %.*s/%.*s", m->kind->name, STR_ARG(m->ns), STR_ARG(m->name));
+    e->phase = c->phase;
+    e->guards = protection_extension_guards(c->object);
+    if (c->lua) {
+        e->kind = EXTENSION_LUA;
+        e->code = arena_str(a, c->lua->code);
+    } else if (c->wasm) {
+        e->kind = EXTENSION_WASM;
+        e->failure = failures[c->wasm->fail];
+        fill_module(a, c->wasm, &e->module);
+        e->module.login = login_of(b, a, m->ns, c->wasm->secret);
+        e->module.is_network &= c->phase != EXTENSION_BACKGROUND;
+        e->module.vm_config = arena_str(a, labels_get(&m->annotations, STR(VM_CONFIG_ANNOTATION)));
+        if (!c->wasm->config)
+            e->module.config =
+                arena_str(a, labels_get(&m->annotations, STR(PLUGIN_CONFIG_ANNOTATION)));
+    }
+    fill_aliases(b, m, e);
+    e->digest = digest_of(a, c->object, e);
+    return e;
+}
+
+/* ---- matching ---- */
+
+/* One selector must match; a gateway counts as a client, as in Istio. The port is the service's on
+ * the client, and the application's on the server. */
+static bool matches(const struct candidate *c, const struct local_service *s,
+                    const struct listener *l)
+{
+    enum plugin_mode mode = l->kind == LISTENER_INBOUND ? PLUGIN_SERVER : PLUGIN_CLIENT;
+    uint16_t port = l->at.port;
+
+    if (mode == PLUGIN_SERVER)
+        port = container_port_named(&s->labels, port == s->former_port ? s->port : port);
+
+    for (size_t i = 0; i < c->match_count; i++) {
+        const struct traffic_selector *m = &c->match[i];
+        bool found = m->ports_count == 0;
+
+        for (size_t k = 0; k < m->ports_count && !found; k++)
+            found = m->ports[k].number == port;
+        if (found &&
+            (m->mode == PLUGIN_MODE_UNDEFINED || m->mode == PLUGIN_BOTH || m->mode == mode))
+            return true;
+    }
+    return c->match_count == 0;
+}
+
+/* `s`: NULL for callers that are no service. */
+static bool selects_workload(const struct compiler *b, const struct candidate *c,
+                             const struct local_service *s)
+{
+    struct str ns = c->object->meta.ns;
+
+    if (s)
+        return shared_port_is_target(b, ns, c->target, s);
+    return !policy_target_at(c->target, 0) &&
+           (str_eq(ns, b->c->root_namespace) || str_eq(ns, b->ns)) &&
+           labels_match(b->labels, &c->target->selector.labels);
+}
+
+static bool applies_to(const struct compiler *b, const struct candidate *c,
+                       const struct local_service *s, const struct listener *l)
+{
+    return selects_workload(b, c, s) && matches(c, s, l);
+}
+
+/* Client certificates are kept only on demand. Every Lua function that reads one has the first word
+ * in its name; with the others, a script can make such names as it runs. */
+static bool uses_peer_certificate(const struct candidate *c)
+{
+    size_t at;
+
+    return c->lua && (str_find(c->lua->code, STR("PeerCertificate"), &at) ||
+                      str_find(c->lua->code, STR("SslConnection"), &at) ||
+                      str_find(c->lua->code, STR("loadstring"), &at));
+}
+
+void compile_extensions(struct compiler *b, const struct local_service *s, struct listener *l)
+{
+    for (size_t i = 0; i < b->extension_count; i++) {
+        struct candidate *c = &b->extensions[i];
+        bool sees_bytes = c->wasm && c->wasm->type == PLUGIN_NETWORK;
+
+        if ((!listener_may_carry(l, false) && !sees_bytes && c->phase != EXTENSION_BACKGROUND) ||
+            !(applies_to(b, c, s, l) ||
+              (l->kind == LISTENER_INBOUND && s->successor && applies_to(b, c, s->successor, l))))
+            continue;
+        if (!l->extensions)
+            l->extensions = ARENA_ARRAY(&l->part.arena, b->extension_count, struct extension *);
+        if (!c->made)
+            c->made = make_extension(b, c);
+        if (uses_peer_certificate(c))
+            b->out->telemetry.wants_client_cert = true;
+        l->extensions[l->extension_count++] = part_ref(c->made);
+    }
+}
+
+void compile_caller_extensions(struct compiler *b)
+{
+    const struct self *self = b->self;
+    const struct local_service *s =
+        b->as ? b->as : model_caller(self->services, self->service_count, self->ns).service;
+
+    for (size_t i = 0; b->extension_count > 0 && i < b->out->listener_count; i++) {
+        if (b->out->listeners[i]->kind == LISTENER_OUTBOUND)
+            compile_extensions(b, s && !s->is_gateway ? s : NULL, b->out->listeners[i]);
+    }
+}

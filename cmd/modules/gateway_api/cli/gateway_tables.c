@@ -1,0 +1,91 @@
+#include "cmd/modules/gateway_api/cli/gateway_tables.h"
+
+#include "mesh/kinds/kinds.h"
+
+static const struct table_column table_gateways[] = {{"NAMESPACE", "metadata.namespace"},
+                                                     {"KIND", "kind"},
+                                                     {"NAME", "metadata.name"},
+                                                     {"PORTS", "spec.listeners[].port"},
+                                                     {"ADDRESSES", "status.addresses[].value"},
+                                                     {"STATUS", "summary"},
+                                                     {"REVISION", "metadata.resourceVersion"},
+                                                     {NULL, NULL}};
+static const struct table_column table_routes[] = {{"NAMESPACE", "metadata.namespace"},
+                                                   {"KIND", "kind"},
+                                                   {"NAME", "metadata.name"},
+                                                   {"HOSTNAMES", "spec.hostnames"},
+                                                   {"PARENTS", "spec.parentRefs[].name"},
+                                                   {"STATUS", "summary"},
+                                                   {"REVISION", "metadata.resourceVersion"},
+                                                   {NULL, NULL}};
+static const struct table_column table_policies[] = {{"NAMESPACE", "metadata.namespace"},
+                                                     {"KIND", "kind"},
+                                                     {"NAME", "metadata.name"},
+                                                     {"TARGETS", "spec.targetRefs[].name"},
+                                                     {"STATUS", "summary"},
+                                                     {"REVISION", "metadata.resourceVersion"},
+                                                     {NULL, NULL}};
+
+struct str gateway_tables_kind(const struct node *document)
+{
+    const struct kind *k = kind_of_document(document);
+
+    return k ? str_from(k->name) : node_text(document, "kind");
+}
+
+/* Return the reason of the first condition below `n` that does not hold, or nothing. "Invalid" only
+ * repeats another condition. */
+static struct str find_failure(const struct node *n)
+{
+    struct str reason = STR_NONE;
+
+    if (str_eq(node_text(n, "status"), STR("False")) &&
+        !str_eq(node_text(n, "reason"), STR("Invalid")))
+        return node_text(n, "reason");
+    for (const struct node *child = n->first; child && !reason.n; child = child->next)
+        reason = find_failure(child);
+    return reason;
+}
+
+static void summarize(struct node *document, bool is_gateway, struct arena *a)
+{
+    const struct node *status = node_get(document, STR("status"));
+    struct str word = status ? find_failure(status) : STR_NONE;
+
+    if (status && !word.n && is_gateway)
+        word = STR("Programmed");
+    else if (!word.n && (node_first(status, "parents") || node_first(status, "ancestors")))
+        word = STR("Accepted");
+    node_set(document, STR("summary"), node_string(a, word));
+}
+
+const struct table_column *gateway_tables_prepare(struct node *root, struct arena *a)
+{
+    const struct node *items = node_get(root, STR("items"));
+    size_t count = 0, routes = 0, gateways = 0, policies = 0;
+
+    for (struct node *n = items ? items->first : root; n; n = n->next, count++) {
+        const struct kind *k = kind_of_document(n);
+
+        if (!k || !kind_is_gateway_api(k->id))
+            continue;
+        summarize(n, k->id == KIND_KUBERNETES_GATEWAY, a);
+        policies += k->id == KIND_BACKEND_TLS_POLICY;
+        routes += kind_is_route(k->id);
+        gateways += k->id == KIND_KUBERNETES_GATEWAY;
+    }
+    if (count > 0 && routes == count)
+        return table_routes;
+    if (count > 0 && gateways == count)
+        return table_gateways;
+    if (count > 0 && policies == count)
+        return table_policies;
+    /* Among other kinds, it could be taken for Istio's Gateway. */
+    for (struct node *n = items ? items->first : NULL; n && gateways > 0; n = n->next) {
+        struct node *kind = node_get(n, STR("kind"));
+
+        if (kind)
+            kind->text = gateway_tables_kind(n);
+    }
+    return NULL;
+}

@@ -1,0 +1,154 @@
+#include "cmd/modules/gateway_api/server/document_status.h"
+
+#include "cmd/modules/gateway_api/derive/verdicts.h"
+#include "cmd/server/change/registered.h"
+#include "cmd/server/publish/publish.h"
+#include "mesh/catalog/catalog.h"
+#include "mesh/kinds/credential.h"
+#include "mesh/os/problems.h"
+#include "mesh/snapshot/snapshot.h"
+#include "pki/cert.h"
+
+#define DOCUMENTS_SHOWN 5u /* as problems, and as many as notes */
+
+struct facts {
+    struct server_state *server;
+    struct listening_survey *survey;
+    struct arena *arena;
+    struct object_list policies; /* the PeerAuthentications, once `has_policies` */
+    bool has_policies;
+    struct arena *lasting; /* for those */
+};
+
+static bool has_port(const struct service_port *ports, size_t count, uint32_t port)
+{
+    bool has = port == 0 || count == 0;
+
+    for (size_t i = 0; i < count && !has; i++)
+        has = ports[i].number == port;
+    return has;
+}
+
+/* A registered service whose instances are all away is not in the catalog. */
+static bool has_service(void *arg, struct str fqdn, struct str ns, uint32_t port)
+{
+    const struct facts *f = arg;
+    const struct validate_scope scope = registered_scope(f->server);
+    struct service_port *ports = NULL;
+    size_t count;
+
+    for (const struct service *s = map_get(&publish_catalog(f->server->publish)->services_by_fqdn,
+                                           arena_lower(f->arena, fqdn));
+         s; s = s->same_name) {
+        if (has_port(s->ports, s->port_count, port))
+            return true;
+    }
+    if (!scope.knows_host(scope.arg, fqdn, ns))
+        return false;
+    count = scope.service_ports(scope.arg, fqdn, f->arena, &ports);
+    return has_port(ports, count, port);
+}
+
+/* The catalog has the certificates that ACME has issued. */
+static const struct credential *credential(void *arg, struct str ns, struct str name)
+{
+    const struct facts *f = arg;
+    const struct object *o =
+        catalog_object(publish_catalog(f->server->publish), KIND_CREDENTIAL, ns, name);
+
+    return o ? o->spec : NULL;
+}
+
+static size_t addresses(void *arg, const struct object *gateway, struct str **out)
+{
+    return listening_addresses(((const struct facts *)arg)->survey, gateway, out);
+}
+
+static struct listening listening(void *arg, const struct listening_port *port)
+{
+    return listening_judge(((const struct facts *)arg)->survey, port, NULL);
+}
+
+static void list_policies(struct facts *f, const struct catalog *c)
+{
+    for (size_t i = 0; !f->has_policies && i < c->object_count; i++) {
+        if (c->objects[i]->meta.kind->id == KIND_PEER_AUTHENTICATION)
+            object_list_add(&f->policies, f->lasting, c->objects[i]);
+    }
+    f->has_policies = true;
+}
+
+/* One instance stands for all. */
+static bool is_strict(void *arg, struct str fqdn, struct str port_name)
+{
+    struct facts *f = arg;
+    const struct catalog *c = publish_catalog(f->server->publish);
+    const struct service *s = map_get(&c->services_by_fqdn, arena_lower(f->arena, fqdn));
+    const struct workload *w = s && s->workload_count > 0 ? s->workloads[0] : NULL;
+    bool is = false;
+
+    list_policies(f, c);
+    for (size_t i = 0; w && w->is_mesh && i < w->port_count; i++) {
+        if (port_name.n > 0 && !str_eq(w->ports[i].name, port_name))
+            continue;
+        is = catalog_mtls_mode(f->policies.items, f->policies.count,
+                               str_from(f->server->settings.root_namespace), w->ns, &w->labels,
+                               w->ports[i].target_port) == MTLS_STRICT;
+        if (!is)
+            break;
+    }
+    return is;
+}
+
+static struct derive_facts facts_of(struct facts *f)
+{
+    return (struct derive_facts){f,         has_service, credential, addresses,
+                                 listening, cert_hosts,  is_strict};
+}
+
+struct node *document_status(const struct api *api, const struct map *elsewhere,
+                             const struct object_meta *m, struct arena *a)
+{
+    struct facts f = {.server = api->server,
+                      .survey = listening_survey_new(api, elsewhere, a),
+                      .arena = a,
+                      .lasting = a};
+    const struct derive_facts facts = facts_of(&f);
+    struct err reported; /* as a problem, when the change is published */
+
+    if (!derive_translates(m->kind) || publish_now(api->server->publish, &reported))
+        return NULL;
+    return derive_status(publish_derivation(api->server->publish), m, &facts, a);
+}
+
+void document_status_problems(const struct api *api, const struct map *elsewhere,
+                              struct problems *p)
+{
+    const struct derivation *d = publish_derivation(api->server->publish);
+    struct arena hosts, a;
+    struct facts f = {.server = api->server, .arena = &a, .lasting = &hosts};
+    const struct derive_facts facts = facts_of(&f);
+    size_t counts[DERIVE_GRADES] = {0};
+    const struct source *s;
+
+    arena_init(&hosts);
+    f.survey = listening_survey_new(api, elsewhere, &hosts);
+    for (size_t i = 0; (s = derivation_source_at(d, i)); i++) {
+        struct derive_fault fault;
+        struct str text;
+
+        arena_init(&a);
+        fault = derive_status_fault(d, &s->object->meta, &facts, &a);
+        if (fault.grade != DERIVE_WELL && counts[fault.grade]++ < DOCUMENTS_SHOWN) {
+            text = arena_printf(&a, "%.*s (%.*s); see weft get %s -A",
+                                STR_ARG(object_label(&a, &s->object->meta)), STR_ARG(fault.message),
+                                s->object->meta.kind->plural);
+            if (fault.grade == DERIVE_FAILING)
+                problems_add(p, PROBLEM_GATEWAY_DOWN, "calls may fail at %.*s", STR_ARG(text));
+            else
+                problems_note(p, "not all rules are in effect for %.*s", STR_ARG(text));
+        }
+        arena_done(&a);
+    }
+    arena_done(&hosts);
+}

@@ -1,0 +1,154 @@
+/* weft address and weft provider check. */
+#include <unistd.h>
+
+#include "cmd/cli/call.h"
+#include "cmd/cli/output.h"
+#include "cmd/cli/screen.h"
+#include "cmd/modules/providers/cli/id_token.h"
+#include "mesh/base/limits.h"
+
+#define JSON         "application/json"
+#define KEYS_WAIT_MS 12000 /* for the server to fetch a new key, which it does once in 10 s */
+
+static void print_address(const struct node *response)
+{
+    screen_print(node_text(response, "address"));
+    putchar('\n');
+}
+
+static int address_run(const struct args *a)
+{
+    return call_and_print(a, "GET", STR("/v1/address"), STR_NONE, print_address);
+}
+
+static void print_value(const struct node *n)
+{
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+
+    buf_init(&text, LIMIT_API_BODY_BYTES);
+    json_node(&w, NULL, n);
+    screen_print(buf_str(&text));
+    buf_done(&text);
+}
+
+static void print_rule(const struct node *rule)
+{
+    const struct node *found = node_get(rule, STR("found"));
+
+    printf("  rule %.*s: ", STR_ARG(node_text(rule, "rule")));
+    if (node_is_true(rule, "fits")) {
+        printf("fits\n");
+        return;
+    }
+    printf("the claim ");
+    print_value(node_get(rule, STR("claim")));
+    printf(" is %s", found ? "" : "absent");
+    if (found)
+        print_value(found);
+    printf(", and must be among ");
+    print_value(node_get(rule, STR("values")));
+    putchar('\n');
+}
+
+static void print_use(const struct node *root, const char *name)
+{
+    const struct node *use = node_get(root, str_from(name)), *rules = node_get(use, STR("rules"));
+
+    if (!rules)
+        return;
+    printf("%-6s %s: ", name,
+           !node_is_true(use, "allowed") ? "refused"
+           : node_is_true(root, "valid") ? "allowed"
+                                         : "would be allowed");
+    screen_print(node_text(use, "detail"));
+    putchar('\n');
+    for (const struct node *n = rules->first; n; n = n->next)
+        print_rule(n);
+}
+
+static void print_check(const struct node *root)
+{
+    const struct node *claims = node_get(root, STR("claims"));
+
+    printf("claims\n");
+    for (const struct node *n = claims ? claims->first : NULL; n; n = n->next) {
+        printf("  ");
+        screen_print(n->key);
+        printf(": ");
+        print_value(n);
+        putchar('\n');
+    }
+    printf("token  %s", node_is_true(root, "valid") ? "valid" : "not valid: ");
+    screen_print(node_text(root, "detail"));
+    putchar('\n');
+    print_use(root, "join");
+    print_use(root, "login");
+}
+
+static int ask(struct call *c, struct str token)
+{
+    const int64_t until_ms = screen_now_ms() + KEYS_WAIT_MS;
+    struct buf path, body;
+    struct json_writer w = json_writer(&body);
+    int code;
+
+    buf_init(&path, LIMIT_API_BODY_BYTES);
+    buf_adds(&path, "/v1/providers/");
+    call_escape(&path, str_from(c->args->rest[0]));
+    buf_adds(&path, "/check");
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    json_object(&w, NULL);
+    json_str(&w, "idToken", token);
+    json_end(&w);
+    while ((code = call_ask(c, "POST", buf_str(&path), JSON, JSON, buf_str(&body))) < 0 &&
+           node_is_true(c->root, "awaitsKeys") && screen_now_ms() < until_ms)
+        (void)sleep(1);
+    buf_done(&path);
+    id_token_done(&body);
+    return code;
+}
+
+static int check_run(const struct args *a)
+{
+    struct buf token = {0};
+    struct call c;
+    struct err err;
+    int code;
+
+    if (!id_token_is_given(a)) {
+        fprintf(stderr, "weft: give --id-token-file or --id-token-command\n");
+        return EXIT_USAGE;
+    }
+    call_init(&c, a);
+    code = id_token_read(a, &token, &err) ? command_failed(&err) : ask(&c, buf_str(&token));
+    id_token_done(&token);
+    if (code >= 0)
+        return call_done(&c, code);
+    if (!output_response(a, &c.body))
+        print_check(c.root);
+    return call_done(&c, node_is_true(c.root, "valid") && (node_is_true(c.root, "join.allowed") ||
+                                                           node_is_true(c.root, "login.allowed"))
+                             ? EXIT_DONE
+                             : EXIT_FINDINGS);
+}
+
+static const struct flag address_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
+static const struct flag check_flags[] = {ID_TOKEN_FLAGS, JSON_FLAG, CALL_SOCKET_FLAG};
+
+const struct command provider_commands[] = {
+    {"address", "", "Print the address of the mesh, for weft join and weft login by a provider.",
+     "It has the servers' addresses and the hash of the root's key, and is no secret. It changes\n"
+     "with weft ca rotate --root; the previous one works until the next such rotation.",
+     address_flags, COUNT(address_flags), 0, 0, address_run},
+    {"provider check", "NAME [flags]", "Show how an IdentityProvider judges a token.",
+     "It prints the token's claims and, for each rule, the condition that fails. The server\n"
+     "fetches the issuer's keys anew. The token is not spent.\n"
+     "The exit code is 1 if the token admits nobody. A "
+     "rule's\n"
+     "from and maxHosts, and claims that only UserInfo has, are not considered.\n\n"
+     "  weft provider check aws --id-token-file token.jwt",
+     check_flags, COUNT(check_flags), 1, 1, check_run},
+};
+
+const size_t provider_command_count = COUNT(provider_commands);

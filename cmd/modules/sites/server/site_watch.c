@@ -1,0 +1,87 @@
+#include "cmd/modules/sites/server/site_watch.h"
+
+#include "cmd/modules/sites/common/publish_undo.h"
+#include "cmd/server/api/dispatch/operation.h"
+#include "cmd/server/api/routes/routes.h"
+#include "cmd/server/change/change.h"
+#include "mesh/analysis/relations.h"
+#include "mesh/base/duration.h"
+#include "mesh/format/json.h"
+
+#define HEAD_START_MS 3000 /* of the author, who is usually done by then */
+
+/* Limit (Servers): Time for which a server watches a change of a site.
+ * If exceeded: The site is judged as it is then. */
+#define WATCH_MAX_MS 3600000
+
+int site_watch_read(struct api_call *c, struct change *x, struct site_watch *out, struct err *err)
+{
+    struct str value;
+    int64_t ns;
+
+    if (!reply_query(c->r, STR("watch"), &c->arena, &value))
+        return 0;
+    if (!duration_parse(value, &ns) || ns < 1000000000)
+        return err_set(err, ERR_INVALID, "watch is a duration such as 2m, of at least 1s");
+    if (!str_starts(x->owner, STR(SITE_OWNER)) || !x->prunes || x->dry_run || x->confirm_ms)
+        return err_set(err, ERR_INVALID,
+                       "watch needs prune and the owner of a site, and neither dryRun nor confirm");
+    x->keeps_former = true;
+    out->timeout_ms = MIN(ns / 1000000, WATCH_MAX_MS);
+    out->site = api_describe_site(c, str_sub(x->owner, strlen(SITE_OWNER), x->owner.n));
+    return 0;
+}
+
+static int watch(const struct args *a)
+{
+    const struct node *input = operation_input(a), *site = NULL;
+    const struct site_change c = {.label = node_text(input, "site.site"),
+                                  .revision = (int64_t)node_uint(input, "revision"),
+                                  .former = node_path(input, "former"),
+                                  .documents = node_path(input, "documents"),
+                                  .before = {SITE_WORKS, 0, node_path(input, "site")},
+                                  .is_of_server = true};
+    struct arena arena;
+    int code;
+
+    if (!call_pause(a, HEAD_START_MS))
+        return EXIT_DONE;
+    arena_init(&arena);
+    code = publish_wait(a, &c, (int64_t)node_uint(input, "timeoutMs"), &arena, &site);
+    if (code != EXIT_DONE)
+        (void)publish_undo(a, &c); /* it tells the result */
+    arena_done(&arena);
+    return code;
+}
+
+static void add_document(struct node *list, struct str json, struct arena *a)
+{
+    struct node *document;
+    struct err ignored; /* the store wrote it */
+
+    if (json.n > 0 && json_read(json, a, &document, &ignored) == 0)
+        node_append(list, document);
+}
+
+void site_watch_start(struct api_call *c, const struct site_watch *w, const struct change_result *r)
+{
+    struct arena *a = &c->arena;
+    struct node *input, *former, *documents;
+    bool has_changed = false;
+
+    if (!w->site)
+        return;
+    input = node_new(a, NODE_MAP);
+    node_set(input, STR("site"), node_copy(a, w->site));
+    node_set(input, STR("revision"), node_number(a, r->revision));
+    node_set(input, STR("timeoutMs"), node_number(a, w->timeout_ms));
+    node_set(input, STR("former"), former = node_new(a, NODE_LIST));
+    node_set(input, STR("documents"), documents = node_new(a, NODE_LIST));
+    for (size_t i = 0; i < r->count; i++) {
+        add_document(former, r->former[i], a);
+        add_document(documents, r->changes[i].object, a);
+        has_changed |= r->results[i] != REVISION_UNCHANGED;
+    }
+    if (has_changed)
+        operation_start_watch(c, r->revision, input, watch);
+}
