@@ -1,0 +1,3 @@
+#include "cmd/cli/module.h"
+
+const struct cli_module consul_cli = {.name = "consul"};

@@ -1,0 +1,3 @@
+#include "cmd/cli/module.h"
+
+const struct cli_module deploy_cli = {.name = "deploy"};

@@ -1,0 +1,3 @@
+#include "cmd/cli/module.h"
+
+const struct cli_module gateway_api_cli = {.name = "gateway_api"};
