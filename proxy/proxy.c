@@ -22,20 +22,16 @@
 #include "proxy/downstream/shares.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/unix_listener.h"
-#include "cmd/modules/extensions/proxy/extension.h"
-#include "cmd/modules/extensions/proxy/lua/lua.h"
-#include "cmd/modules/extensions/proxy/wasm_link.h"
 #include "proxy/filter/table.h"
 #include "proxy/http/exchange.h"
 #include "proxy/http/export.h"
 #include "proxy/http/mirror.h"
+#include "proxy/module.h"
 #include "proxy/proxy_parts.h"
 #include "proxy/telemetry/calls/call_journal.h"
 #include "proxy/upstream/hold.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/upstream/upstream.h"
-#include "cmd/modules/extensions/proxy/custom_metrics.h"
-#include "cmd/modules/extensions/wasm/wasm_store.h"
 #include "proxy/wire/crypto.h"
 #include "proxy/wire/revoked.h"
 #include "proxy/wire/tls.h"
@@ -67,7 +63,7 @@ static void sweep_metrics(struct worker *w)
 }
 
 /* clang-format off */
-static const struct worker_module modules[] = {
+static const struct worker_module core_modules[] = {
     {{[WORKER_INIT] = upstream_init,     [WORKER_APPLY] = upstream_apply,
       [WORKER_CREDS] = upstream_trim,    [WORKER_REVOKE] = upstream_revoke,
       [WORKER_SERVE] = upstream_serve,   [WORKER_REPORT] = upstream_report,
@@ -90,8 +86,6 @@ static const struct worker_module modules[] = {
     {{[WORKER_REPORT] = exchanges_check_silence}},
     {{[WORKER_INIT] = tokens_init,       [WORKER_APPLY] = tokens_trim,
       [WORKER_DONE] = tokens_done}},
-    {{[WORKER_INIT] = lua_init,          [WORKER_APPLY] = lua_trim,
-      [WORKER_DONE] = lua_done}},
     {{[WORKER_REPORT] = sweep_metrics}},
     {{[WORKER_DONE] = names_done}},
     {{[WORKER_CLOSE] = overload_stop}},
@@ -103,14 +97,40 @@ static const struct worker_module modules[] = {
     {{[WORKER_INIT] = export_init,       [WORKER_REPORT] = export_report,
       [WORKER_DRAIN] = export_report,    [WORKER_CLOSE] = export_close,
       [WORKER_DONE] = export_done}},
-    {{[WORKER_INIT] = wasm_links_init,   [WORKER_APPLY] = wasm_links_apply,
-      [WORKER_CLOSE] = wasm_links_close, [WORKER_DONE] = wasm_links_done}},
-    {{[WORKER_CLOSE] = upstream_close_all}}, /* after those who use them */
 };
 /* clang-format on */
 
-static const struct extension_hooks extension_hooks = {
-    .wrap = extension_flow_new, .hold = extension_flow_hold, .open = extension_flow_open};
+static void open_modules(struct proxy *p)
+{
+    struct worker_module *rows = p->worker_modules = mem_array(COUNT(core_modules) + PROXY_MODULES_MAX + 1, sizeof(*rows));
+    size_t count = COUNT(core_modules);
+
+    memcpy(rows, core_modules, sizeof(core_modules));
+    memcpy(p->filters, filter_table, sizeof(filter_table));
+    for (const struct proxy_module *m; (m = proxy_modules[p->module_count]); p->module_count++) {
+        p->module_states[p->module_count] = m->open ? m->open(&p->options) : NULL;
+        rows[count++] = m->worker;
+        for (size_t k = 0; k < FILTER_KINDS; k++)
+            p->filters[k] = m->filters[k] ? m->filters[k] : p->filters[k];
+        if (m->extensions) {
+            p->shared.extensions = m->extensions;
+            p->shared.relay = m->relay;
+        }
+    }
+    rows[count++] = (struct worker_module){{[WORKER_CLOSE] = upstream_close_all}}; /* after those who use them */
+    p->shared.modules = rows;
+    p->shared.module_count = count;
+    p->shared.filters = p->filters;
+}
+
+static void close_modules(struct proxy *p)
+{
+    for (size_t i = p->module_count; i-- > 0;) {
+        if (proxy_modules[i]->close)
+            proxy_modules[i]->close(p->module_states[i]);
+    }
+    mem_free(p->worker_modules);
+}
 
 /* ---- orders to workers ---- */
 
@@ -459,6 +479,10 @@ static int start(struct proxy *p, struct err *err)
         p->shared.worker_count = i + 1; /* what proxy_free must undo */
         if (worker_init(&p->shared.workers[i], &p->shared, (unsigned)i, err) < 0)
             return -1;
+        for (size_t k = 0; k < p->module_count; k++) {
+            if (proxy_modules[k]->add_worker)
+                proxy_modules[k]->add_worker(p->module_states[k], &p->shared.workers[i]);
+        }
         p->shared.workers[i].holding = o->is_held;
         p->shared.workers[i].metrics.retired = p->retired;
     }
@@ -489,10 +513,7 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
         return NULL;
     p = MEM_NEW(struct proxy);
     p->options = *o;
-    p->shared.modules = modules;
-    p->shared.module_count = COUNT(modules);
-    p->shared.filters = filter_table;
-    p->shared.extensions = &extension_hooks;
+    open_modules(p);
     p->shared.open_pair = conn_open_pair;
     p->shared.open_inside = conn_open_inside;
     p->shared.subscribe = subscribe;
@@ -517,10 +538,7 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
     admission_init(&p->shared.admission, o->workers, o->connections_per_source);
     cluster_table_init(&p->clusters);
     limiter_table_init(&p->shared.limiters);
-    p->shared.custom_metrics = custom_metrics_new();
     policy_counts_init(&p->shared.policies);
-    if (o->module_dir)
-        p->shared.wasm = wasm_store_new(&(struct wasm_store_options){.loop = o->control, .mark = o->mark, .dir = o->module_dir, .web_tls = o->web_tls});
     p->shared.workers = mem_array(o->workers, sizeof(*p->shared.workers));
     if (o->need) {
         p->needs = MEM_NEW(struct need_box);
@@ -609,8 +627,7 @@ void proxy_free(struct proxy *p)
     cluster_table_done(&p->clusters);
     limiter_table_done(&p->shared.limiters);
     policy_counts_done(&p->shared.policies);
-    wasm_store_free(p->shared.wasm);
-    custom_metrics_free(p->shared.custom_metrics);
+    close_modules(p);
     mem_free(p->shared.workers);
     mem_free(p);
 }

@@ -1,6 +1,7 @@
 /* struct proxy, which proxy.c shares with proxy_report.c. */
 #pragma once
 
+#include "proxy/module.h"
 #include "proxy/proxy.h"
 #include "proxy/upstream/cluster.h"
 #include "proxy/worker/worker.h"
@@ -8,6 +9,10 @@
 struct proxy {
     struct proxy_shared shared; /* with the workers */
     struct proxy_options options;
+    void *module_states[PROXY_MODULES_MAX]; /* in the order of proxy_modules */
+    size_t module_count;
+    struct worker_module *worker_modules;       /* of the core and of those */
+    const struct filter *filters[FILTER_KINDS]; /* likewise */
     struct cluster_table clusters;
     struct snapshot *snapshot;
     struct map identities; /* URI -> struct shown * */

@@ -5,7 +5,6 @@
 #include <string.h>
 #include <time.h>
 
-#include "cmd/modules/extensions/proxy/custom_metrics.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/metric_text.h"
@@ -185,6 +184,9 @@ void proxy_other_metrics(struct proxy *p, struct buf *out)
     limiter_table_print(&p->shared.limiters, p->snapshot, out);
     policy_counts_print(&p->shared.policies, out);
     overload_print(&p->shared.overload, out);
-    custom_metrics_print(p->shared.custom_metrics, out);
+    for (size_t i = 0; i < p->module_count; i++) {
+        if (proxy_modules[i]->metrics)
+            proxy_modules[i]->metrics(p->module_states[i], out);
+    }
     process_metrics(p->started_wall_s, out);
 }

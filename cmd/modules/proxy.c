@@ -13,3 +13,5 @@
 MODULES(DECLARATIONS)
 
 const struct proxy_module *const proxy_modules[] = {MODULES(ADDRESSES) NULL};
+
+_Static_assert(COUNT(proxy_modules) <= PROXY_MODULES_MAX + 1, "raise PROXY_MODULES_MAX");

@@ -5,12 +5,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "cmd/modules/extensions/proxy/wasm_relay.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "pki/creds.h"
 #include "proxy/auth/authorize.h"
+#include "proxy/downstream/relay.h"
 #include "proxy/downstream/shares.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/http/admit.h"
@@ -100,17 +100,17 @@ bool conn_is_authorized(struct conn *c, const struct listener *l)
 
 /* Insert CONN_EXTEND before a codec or a tunnel, unless the policies are about to refuse the
  * connection. */
-static enum conn_state by_modules(struct conn *c, enum conn_state next)
+static enum conn_state by_relay(struct conn *c, enum conn_state next)
 {
     const struct listener *l = c->client.info.listener;
     struct stream_info info;
 
-    if ((next != CONN_HTTP && next != CONN_TUNNEL) || c->relay || !wasm_relay_is_needed(l))
+    if ((next != CONN_HTTP && next != CONN_TUNNEL) || c->relay || !relay_is_needed(l))
         return next;
     info = info_of(c);
     if (next == CONN_TUNNEL && !conn_is_authorized(c, l))
         return next;
-    c->relay = wasm_relay_open(&c->client, &info, c->io, &c->first, N_GO);
+    c->relay = c->client.worker->proxy->relay->open(&c->client, &info, c->io, &c->first, N_GO);
     c->relays_http = next == CONN_HTTP;
     c->first_eof = c->is_guess = false;
     return CONN_EXTEND;
@@ -118,19 +118,19 @@ static enum conn_state by_modules(struct conn *c, enum conn_state next)
 
 static enum outcome relay_outcome(const struct conn *c)
 {
-    return c->relay ? wasm_relay_outcome(c->relay) : OUTCOME_NONE;
+    return c->relay ? c->relay->outcome : OUTCOME_NONE;
 }
 
 static enum conn_state on_extend(struct conn *c)
 {
     if (relay_outcome(c) != OUTCOME_NONE)
         return conn_end(c, relay_outcome(c));
-    switch (wasm_relay_state(c->relay)) {
-    case WASM_RELAY_OPENING:
+    switch (c->relay->state) {
+    case RELAY_OPENING:
         break;
-    case WASM_RELAY_OPEN:
+    case RELAY_OPEN:
         return c->relays_http ? CONN_HTTP : CONN_TUNNEL;
-    case WASM_RELAY_OVER:
+    case RELAY_OVER:
         return conn_end(c, OUTCOME_CLIENT_GONE);
     }
     return c->timed_out ? conn_end(c, OUTCOME_EXTENSION_FAILED) : CONN_EXTEND;
@@ -146,7 +146,7 @@ static enum conn_state finish(struct conn *c, enum outcome why)
 
 static enum conn_state on_flush(struct conn *c)
 {
-    return c->timed_out || wasm_relay_state(c->relay) == WASM_RELAY_OVER ? CONN_CLOSED : CONN_FLUSH;
+    return c->timed_out || c->relay->state == RELAY_OVER ? CONN_CLOSED : CONN_FLUSH;
 }
 
 /* ---- at work ---- */
@@ -306,7 +306,8 @@ static void close_inside(struct conn *c)
     while (!list_is_empty(&c->client.exchanges))
         exchange_abort(CONTAINER(c->client.exchanges.next, struct exchange, link),
                        is_refused ? c->outcome : OUTCOME_CLIENT_GONE);
-    wasm_relay_set_tunnel(c->relay, NULL);
+    if (c->relay)
+        c->relay->tunnel = NULL;
     if (c->tunnel)
         tunnel_close(c->tunnel);
     else if (outcome_is_error(c->outcome))
@@ -327,7 +328,8 @@ static void close_conn(struct conn *c)
     if (c->client.info.kind == LISTENER_OUTBOUND && !addr_is_virtual(&c->client.info.original))
         predial_discard(w, &c->client.info.remote, &c->client.info.original);
     connection_login_end(&c->client);
-    wasm_relay_close(c->relay);
+    if (c->relay)
+        c->client.worker->proxy->relay->close(c->relay);
     conn_end_mux(c);
     conn_end_move(c);
     if (outcome_is_error(c->outcome))
@@ -387,9 +389,9 @@ static void enter(struct conn *c, enum conn_state next)
     if (next == CONN_FLUSH) {
         close_inside(c);
         c->client.codec = NULL;
-        wasm_relay_finish(c->relay);
+        c->client.worker->proxy->relay->finish(c->relay);
     }
-    c->state = next = by_modules(c, next);
+    c->state = next = by_relay(c, next);
     c->timed_out = false;
     timer_stop(&c->timer);
     limit_ms = next == CONN_SNIFF ? conn_sniff_limit(c) : steps[next].limit_ms;
@@ -408,7 +410,8 @@ static void enter(struct conn *c, enum conn_state next)
         conn_start_http(c);
     } else if (next == CONN_TUNNEL) {
         c->tunnel = tunnel_open(c, c->io, &c->first, c->first_eof, N_CHILD);
-        wasm_relay_set_tunnel(c->relay, &c->tunnel->info);
+        if (c->relay)
+            c->relay->tunnel = &c->tunnel->info;
     } else {
         return;
     }

@@ -19,7 +19,7 @@
 struct conn_mux;
 struct conn_silence;
 struct tunnel;
-struct wasm_relay;
+struct relay;
 
 enum conn_state {
     CONN_ACCEPT,
@@ -82,7 +82,7 @@ struct conn {
     struct http2 *http2; /* one of the two is the client's codec */
     struct tunnel *tunnel;
     struct conn_mux *mux;
-    struct wasm_relay *relay;     /* has the client's io; NULL: there is no such module */
+    struct relay *relay;          /* has the client's io; NULL: no extension reads it */
     struct conn_silence *silence; /* NULL unless the other host may be silent */
     int64_t probe_ms;             /* the other host is not probed before this time */
     struct progress progress;

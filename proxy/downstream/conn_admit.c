@@ -5,7 +5,7 @@
  */
 #include "proxy/downstream/conn_parts.h"
 
-#include "cmd/modules/extensions/proxy/wasm_relay.h"
+#include "proxy/downstream/relay.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/http/admit.h"
 #include "proxy/http/exchange.h"
@@ -39,10 +39,10 @@ static int64_t time_without_service_ms(const struct conn *c)
     return has_stream(c) ? REMOVED_MS : ADMIT_GRACE_MS;
 }
 
-/* A new network module sees only new connections. */
-static bool misses_module(const struct conn *c, const struct admit_verdict *v)
+/* A new extension for connections sees only new connections. */
+static bool misses_extension(const struct conn *c, const struct admit_verdict *v)
 {
-    return v->listener && wasm_relay_misses_module(c->client.info.listener, v->listener);
+    return v->listener && relay_misses_extension(c->client.info.listener, v->listener);
 }
 
 static int64_t time_left_ms(const struct conn *c, const struct admit_verdict *v)
@@ -56,7 +56,7 @@ static int64_t time_left_ms(const struct conn *c, const struct admit_verdict *v)
         if (client->socket != SOCKET_OUTBOUND || addr_is_virtual(&client->info.original))
             return ADMIT_GRACE_MS;
     }
-    if (misses_module(c, v) ||
+    if (misses_extension(c, v) ||
         (v->result == ADMIT_YES && c->tunnel && !admit_has_route(v, &c->tunnel->info, NULL)))
         return ADMIT_GRACE_MS;
     return UNLIMITED;
@@ -128,7 +128,7 @@ static void readmit(struct conn *c)
         timer_stop(&c->timer);
     /* A new connection reaches another instance, port or module. */
     if (c->state == CONN_HTTP && !c->is_outdated &&
-        (is_rerouted || is_no_longer_routed(c, &v) || misses_module(c, &v) ||
+        (is_rerouted || is_no_longer_routed(c, &v) || misses_extension(c, &v) ||
          (c->client.info.kind == LISTENER_INBOUND && v.result != ADMIT_YES))) {
         c->is_outdated = true;
         conn_drain(c);

@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "cmd/modules/extensions/proxy/wasm_relay.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/uninitialized.h"
 #include "mesh/os/local_address.h"
@@ -11,6 +10,7 @@
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/refusals.h"
 #include "proxy/downstream/origdst.h"
+#include "proxy/downstream/relay.h"
 #include "proxy/downstream/shares.h"
 #include "proxy/http/admit.h"
 #include "proxy/http/edge_headers.h"
@@ -702,7 +702,7 @@ int64_t conn_sniff_limit(struct conn *c)
         silence = protocol_hints_silence_ms(&c->client.worker->proxy->protocol_hints, &service,
                                             protocol == APP_TCP && !l->reads_sni,
                                             hello_may_come ? &c->peer : NULL);
-    if (silence > 0 && wasm_relay_is_needed(l))
+    if (silence > 0 && relay_is_needed(l))
         silence = MAX(silence, EXTEND_SILENCE_MS);
     c->may_be_silent = silence > 0 && (most == 0 || silence < most);
     return c->may_be_silent ? silence : most;

@@ -7,8 +7,8 @@
  */
 #include "proxy/downstream/conn_parts.h"
 
-#include "cmd/modules/extensions/proxy/wasm_relay.h"
 #include "mesh/base/clock.h"
+#include "proxy/downstream/relay.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/http/admit.h"
 
@@ -17,7 +17,7 @@
 const struct io *conn_client_io(const struct conn *c)
 {
     if (c->relay)
-        return wasm_relay_client(c->relay);
+        return c->relay->client;
     if (c->io)
         return c->io;
     if (c->mux)

@@ -1,9 +1,9 @@
 /* What happens to all connections of a worker: eviction, new rules, revoked hosts, draining. */
 #include "proxy/downstream/conn_parts.h"
 
-#include "cmd/modules/extensions/proxy/wasm_relay.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/log.h"
+#include "proxy/downstream/relay.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/http/connection_login.h"
 #include "proxy/http/exchange.h"
@@ -104,7 +104,7 @@ void conns_revoke(struct worker *w)
         if ((c->io && io_is_revoked(c->io)) ||
             (c->client.codec && io_is_revoked(&c->client.codec->io)) ||
             (c->mux && io_is_revoked(mux_io(conn_mux(c)))) ||
-            (c->relay && io_is_revoked(wasm_relay_client(c->relay))) ||
+            (c->relay && io_is_revoked(c->relay->client)) ||
             (c->tunnel && (io_is_revoked(&c->tunnel->down) || io_is_revoked(&c->tunnel->up))))
             conn_abort(c, OUTCOME_EJECTED);
     }

@@ -1,13 +1,9 @@
 #include "proxy/filter/table.h"
 
 const struct filter *const filter_table[FILTER_KINDS] = {
-    [FILTER_EXTENSION_FIRST] = &extension_filter,
     [FILTER_AUTHORIZER] = &authorizer_filter,
-    [FILTER_EXTENSION_AUTHN] = &extension_filter,
     [FILTER_TOKEN] = &token_filter,
-    [FILTER_EXTENSION_AUTHZ] = &extension_filter,
     [FILTER_AUTHORIZATION] = &authorization_filter,
-    [FILTER_EXTENSION] = &extension_filter,
     [FILTER_FAULT] = &fault_filter,
     [FILTER_CORS] = &cors_filter,
     [FILTER_RATE_LIMIT] = &rate_limit_filter,

@@ -1,10 +1,10 @@
-/* All filters. Each is in the file of its name. */
+/* The filters of the core. Each is in the file of its name. Modules add theirs (proxy/module.h). */
 #pragma once
 
 #include "proxy/http/filter.h"
 
 extern const struct filter authorizer_filter, token_filter, authorization_filter, fault_filter,
-    cors_filter, rate_limit_filter, extension_filter;
+    cors_filter, rate_limit_filter;
 
 extern const struct filter *const filter_table[FILTER_KINDS];
 

@@ -91,10 +91,13 @@ struct filter_chain {
     enum outcome revoked;    /* why new rules refuse it; OUTCOME_NONE: they do not */
 };
 
-/* How an exchange calls the extension layer above it: see cmd/modules/extensions/proxy/extension.h. */
+/* An exchange calls these, for a listener with extensions (proxy/module.h). */
 struct extension_hooks {
+    /* Before the first filter: returns the stream that stands in front of the client's. */
     struct stream *(*wrap)(struct stream *s, struct filter_chain *chain);
+    /* For a filter that needs the body: true once chain->body has all of it, or `max` bytes. */
     bool (*hold)(struct filter_chain *chain, size_t max);
+    /* After all filters have accepted the request: lets the body flow. */
     void (*open)(struct filter_chain *chain);
 };
 

@@ -3,7 +3,7 @@
  * Flow:      scripts set metadata, and modules set filter state. Later extensions, access logs,
  *            metrics, traces and header templates read both, and the verified token as metadata.
  *            Policies read neither, so an extension cannot forge a claim.
- * Ownership: the request's extension flow (cmd/modules/extensions/proxy/extension.c); a stream_info points here.
+ * Ownership: the request's extension flow; a stream_info points here.
  *            A value is copied, and lasts until its key is set again.
  * Threads:   the worker's.
  * Limits:    FACTS_MAX, FACTS_BYTES_MAX.

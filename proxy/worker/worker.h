@@ -45,7 +45,7 @@ struct owners;
 struct revoked;
 struct tls_context;
 struct tls_tickets;
-struct wasm_store;
+struct relay_hooks;
 struct worker;
 
 /* A worker's reference to a snapshot, with a non-atomic count. Each caller with its own rules
@@ -111,7 +111,7 @@ struct live {
     atomic_ullong handshakes[2][2][TLS_GROUP_KINDS]; /* in the mesh?, of TLS 1.3?, tls_group */
     atomic_ullong guard_refused;                     /* see proxy/downstream/guard_log.h */
     atomic_ullong sharing_pauses;                    /* see proxy/upstream/pool/sharing.h */
-    atomic_ullong script_failures;          /* see cmd/modules/extensions/proxy/lua/lua.c */
+    atomic_ullong script_failures;                   /* of extensions */
     atomic_ullong exported, export_dropped; /* spans and log records: see proxy/http/export.h */
 };
 
@@ -139,8 +139,7 @@ enum worker_slot {
     SLOT_TOKENS,
     SLOT_MIRRORS,
     SLOT_EXPORTS,
-    SLOT_LUA,
-    SLOT_WASM,
+    SLOT_EXTENSIONS,
     SLOT_PRESSURE,
     SLOT_SHARES,
     WORKER_SLOTS
@@ -157,6 +156,7 @@ struct proxy_shared {
     size_t module_count;
     const struct filter *const *filters; /* indexed by enum filter_kind */
     const struct extension_hooks *extensions;
+    const struct relay_hooks *relay;
     /* The other end of `io` becomes an inbound connection: conn_open_pair. */
     void (*open_pair)(struct worker *w, struct io *io, struct task *task, unsigned note_shift,
                       const struct addr *from, const struct addr *to, const struct addr *container,
@@ -184,9 +184,6 @@ struct proxy_shared {
     struct draining *draining;
     struct revoked *revoked;        /* keys of ejected hosts */
     atomic_bool keeps_former_roots; /* see proxy_keep_former_roots */
-    /* see cmd/modules/extensions/proxy/wasm_link.c; NULL: extensions in WebAssembly cannot run */
-    struct wasm_store *wasm;
-    struct custom_metrics *custom_metrics;
     struct worker *workers;
     size_t worker_count;
     struct cluster_table *clusters;

@@ -22,7 +22,7 @@ def test_arm64_captures_under_its_own_kernel(library, tmp_path):
 
 # Cryptography, Lua, WebAssembly, threads, and the parsers, for which a char has no sign here.
 CAN_DEPEND_ON_THE_PROCESSOR = (
-    "unit/(pki|mesh/(base|format|expr)|proxy/(wasm|extension|worker))/|/(tls|crypto|offload|proxy)[a-z_]*_test"
+    "unit/(pki|mesh/(base|format|expr)|proxy/worker|cmd/modules/(extensions|workload/common))/|/(tls|crypto|offload|proxy)[a-z_]*_test"
 )
 # qemu-user has no NETLINK_SOCK_DIAG, by which weft learns that a local client has gone. These would wait for that.
 NEEDS_A_KERNEL = "/(limits|proxy|fetch)_test"

@@ -1,11 +1,11 @@
 /* Runs extensions (mesh/snapshot/extension.h) on a request and its response, for any engine.
  *
- * Flow:      filter/extension.c begins a run for each extension, at the place of its phase among
+ * Flow:      filter.c begins a run for each extension, at the place of its phase among
  *            the filters, and passes it the request head. Everything else goes through a stream
  *            that wraps the client's (extension.c). A run has one stage for each message, and the
  *            output of a stage is the input of the next. Responses pass in reverse order, as in
  *            Envoy, including local replies. An exchange without extensions has no such stream.
- * Engines:   each is a table of functions, listed in filter/extension.c. They must not block: they
+ * Engines:   each is a table of functions, listed in filter.c. They must not block: they
  *            start slow work and return EXTENSION_WAIT. They edit stage->head, ->body and
  *            ->trailers in place.
  * Ownership: runs live in the request's arena. `end` is called when the request is over, even if a
@@ -86,6 +86,18 @@ struct extension_engine {
 
 /* ---- for engines ---- */
 
+/* A worker's SLOT_EXTENSIONS. */
+struct worker_extensions {
+    struct map scripts, links;      /* by digest: struct lua_script *, struct wasm_link * */
+    struct wasm_store *store;       /* of all workers; NULL: WebAssembly cannot run */
+    struct custom_metrics *metrics; /* of all workers */
+};
+
+static inline struct worker_extensions *worker_extensions(const struct worker *w)
+{
+    return w->slots[SLOT_EXTENSIONS];
+}
+
 /* The `answer_max` of calls. The extra byte shows that a response was cut. */
 #define EXTENSION_CALL_BYTES (LIMIT_EXTENSION_BODY_BYTES + 1)
 
@@ -120,6 +132,8 @@ static inline struct worker *extension_worker(const struct extension_run *r)
 }
 
 /* ---- for the exchange and the filter ---- */
+
+extern const struct filter extension_filter;
 
 /* `s`: the client's stream, taken over, until the one that is returned is released. */
 struct stream *extension_flow_new(struct stream *s, struct filter_chain *chain);

@@ -5,7 +5,6 @@
 #include "cmd/modules/extensions/proxy/extension_wasm.h"
 #include "cmd/modules/extensions/proxy/lua/lua.h"
 #include "proxy/auth/path.h"
-#include "proxy/filter/table.h"
 #include "proxy/worker/worker.h"
 
 static const struct extension_engine *engine_of(enum extension_kind kind)

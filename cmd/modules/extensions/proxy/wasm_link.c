@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "cmd/modules/extensions/proxy/custom_metrics.h"
+#include "cmd/modules/extensions/proxy/extension.h"
 #include "cmd/modules/extensions/proxy/wasm_attributes.h"
 #include "cmd/modules/extensions/proxy/wasm_call.h"
 #include "cmd/modules/extensions/proxy/wasm_queue.h"
@@ -241,7 +242,7 @@ static bool handle_command(struct wasm_link *l, const struct wasm_frame *f)
         wasm_link_log(l, levels[MIN(f->number, COUNT(levels) - 1)], f->text);
         return true;
     case WASM_METRIC:
-        custom_metrics_change(l->worker->proxy->custom_metrics, STR("wasm"), f->text,
+        custom_metrics_change(worker_extensions(l->worker)->metrics, STR("wasm"), f->text,
                               (struct custom_change){.is_gauge = f->number == WASM_METRIC_GAUGE,
                                                      .resets = f->number != WASM_METRIC_INCREASE,
                                                      .added = f->value});
@@ -368,7 +369,7 @@ static void try_connect(struct wasm_link *l)
                                      .sha256 = m->sha256,
                                      .login = m->login,
                                      .version = m->always_pulls ? l->extension->digest : STR_NONE};
-    struct wasm_store *store = l->worker->proxy->wasm;
+    struct wasm_store *store = worker_extensions(l->worker)->store;
     struct err err;
     int file, connection;
 
@@ -428,9 +429,9 @@ static void run(struct task *t, unsigned notes)
 
 struct wasm_link *wasm_link_get(struct worker *w, const struct extension *e)
 {
-    struct wasm_link *l = map_get(w->slots[SLOT_WASM], e->digest);
+    struct wasm_link *l = map_get(&worker_extensions(w)->links, e->digest);
 
-    if (l || !w->proxy->wasm)
+    if (l || !worker_extensions(w)->store)
         return l;
     l = MEM_NEW(struct wasm_link);
     l->worker = w;
@@ -448,7 +449,7 @@ struct wasm_link *wasm_link_get(struct worker *w, const struct extension *e)
     map_init(&l->contexts);
     list_init(&l->requests);
     list_init(&l->calls);
-    map_put(w->slots[SLOT_WASM], e->digest, l);
+    map_put(&worker_extensions(w)->links, e->digest, l);
     set_state(l, WASM_LINK_FETCHING);
     timer_in(&l->timer, 0);
     return l;
@@ -468,8 +469,8 @@ static void release(struct wasm_link *l)
     disconnect(l);
     timer_stop(&l->timer);
     task_forget(&l->task);
-    if (map_get(w->slots[SLOT_WASM], l->extension->digest) == l)
-        map_del(w->slots[SLOT_WASM], l->extension->digest);
+    if (map_get(&worker_extensions(w)->links, l->extension->digest) == l)
+        map_del(&worker_extensions(w)->links, l->extension->digest);
     buf_done(&l->frame);
     buf_done(&l->fields);
     buf_done(&l->attributes);
@@ -497,22 +498,14 @@ static void mark_used(struct worker *w, const struct snapshot *s)
         mark_used(w, s->callers[i].rules);
 }
 
-void wasm_links_init(struct worker *w)
-{
-    struct map *wasm_links = MEM_NEW(struct map);
-
-    map_init(wasm_links);
-    w->slots[SLOT_WASM] = wasm_links;
-}
-
 void wasm_links_apply(struct worker *w)
 {
     struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(w->slots[SLOT_WASM], &i));)
+    for (size_t i = 0; (e = map_each(&worker_extensions(w)->links, &i));)
         ((struct wasm_link *)e->value)->is_used = false;
     mark_used(w, w->snap->root);
-    for (size_t i = 0; (e = map_each(w->slots[SLOT_WASM], &i));) {
+    for (size_t i = 0; (e = map_each(&worker_extensions(w)->links, &i));) {
         struct wasm_link *l = e->value;
 
         if (!l->is_used && list_is_empty(&l->requests))
@@ -524,12 +517,6 @@ void wasm_links_close(struct worker *w)
 {
     struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(w->slots[SLOT_WASM], &i));)
+    for (size_t i = 0; (e = map_each(&worker_extensions(w)->links, &i));)
         release(e->value);
-}
-
-void wasm_links_done(struct worker *w)
-{
-    map_done(w->slots[SLOT_WASM]);
-    mem_free(w->slots[SLOT_WASM]);
 }

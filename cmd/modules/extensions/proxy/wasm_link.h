@@ -82,7 +82,5 @@ bool wasm_link_is_behind(const struct wasm_link *l);
 /* Log a line about the module, within WASM_LOG_LINES. */
 void wasm_link_log(struct wasm_link *l, enum log_level at, struct str text);
 
-void wasm_links_init(struct worker *w);
 void wasm_links_apply(struct worker *w); /* there is a new snapshot */
 void wasm_links_close(struct worker *w);
-void wasm_links_done(struct worker *w);

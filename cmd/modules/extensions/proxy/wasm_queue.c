@@ -1,5 +1,6 @@
 #include "cmd/modules/extensions/proxy/wasm_queue.h"
 
+#include "cmd/modules/extensions/proxy/extension.h"
 #include "proxy/worker/worker.h"
 
 #define QUEUES_MAX 1000u /* of a module, which its process also enforces */
@@ -15,7 +16,7 @@ static struct str namespace_of(const struct wasm_link *l)
 /* Iterate over the other running modules of the namespace. *at starts as 0. */
 static struct wasm_link *next_peer(const struct wasm_link *l, size_t *at)
 {
-    for (const struct map_entry *e; (e = map_each(l->worker->slots[SLOT_WASM], at));) {
+    for (const struct map_entry *e; (e = map_each(&worker_extensions(l->worker)->links, at));) {
         struct wasm_link *other = e->value;
 
         if (other != l && other->is_open && other->is_used &&

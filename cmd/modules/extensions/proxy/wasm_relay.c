@@ -37,6 +37,7 @@ struct stage {
 };
 
 struct wasm_relay {
+    struct relay base;
     struct task task;
     struct timer timer;
     struct reap reap;
@@ -44,12 +45,9 @@ struct wasm_relay {
     struct task *owner;
     unsigned note;
     struct stream_info info;
-    const struct stream_info *tunnel; /* NULL: there is none */
     struct arena arena;
     struct io ends[DIRECTIONS];   /* where each direction is read: the client's io, the pair */
     struct queue out[DIRECTIONS]; /* after the last stage */
-    enum wasm_relay_state state;
-    enum outcome outcome;
     bool is_finishing;
     size_t count;
     struct stage stages[];
@@ -60,20 +58,20 @@ static int64_t now(const struct wasm_relay *r)
     return loop_now_ms(r->task.loop);
 }
 
-static void set_state(struct wasm_relay *r, enum wasm_relay_state state)
+static void set_state(struct wasm_relay *r, enum relay_state state)
 {
-    r->state = state;
+    r->base.state = state;
     task_wake(r->owner, r->note);
 }
 
 /* Reset both sides, so that neither mistakes the failure for the end of data. */
 static void cut(struct wasm_relay *r, enum outcome why)
 {
-    if (r->outcome == OUTCOME_NONE)
-        r->outcome = why;
+    if (r->base.outcome == OUTCOME_NONE)
+        r->base.outcome = why;
     io_reset(&r->ends[FROM_CLIENT]);
     io_reset(&r->ends[TO_CLIENT]);
-    set_state(r, WASM_RELAY_OVER);
+    set_state(r, RELAY_OVER);
 }
 
 /* Set the timer. False if the time has passed. */
@@ -127,10 +125,10 @@ static void on_message(struct wasm_request *request, const struct wasm_frame *f)
         s->lanes[f->more == WASM_UPSTREAM_DATA].is_awaited = false;
     } else if (f->kind == WASM_PASS) {
         handle_pass(s, f);
-    } else if (f->kind == WASM_CLOSE && r->outcome == OUTCOME_NONE) {
+    } else if (f->kind == WASM_CLOSE && r->base.outcome == OUTCOME_NONE) {
         /* what it has passed still reaches the client */
         queue_behind(s, TO_CLIENT)->has_ended = true;
-        r->outcome = OUTCOME_EXTENSION_CLOSED;
+        r->base.outcome = OUTCOME_EXTENSION_CLOSED;
         r->is_finishing = true;
         task_wake(r->owner, r->note);
     }
@@ -190,9 +188,9 @@ static void send_data(struct stage *s, enum direction d)
     l->knows_end = l->in.has_ended && l->in.bytes.n == 0;
     f.number = l->knows_end ? WASM_LAST : 0;
     buf_init(&attributes, WASM_FRAME_MAX);
-    if (d == TO_CLIENT && !s->knows_upstream && s->relay->tunnel &&
+    if (d == TO_CLIENT && !s->knows_upstream && s->relay->base.tunnel &&
         s->request.link->sees & WASM_SEES_ATTRIBUTES) {
-        wasm_put_attributes(s->relay->tunnel, false, &attributes, &f.more_fields.count);
+        wasm_put_attributes(s->relay->base.tunnel, false, &attributes, &f.more_fields.count);
         s->knows_upstream = true;
     }
     f.more_fields.bytes = buf_str(&attributes);
@@ -281,32 +279,23 @@ static void run(struct task *t, unsigned notes)
     struct io *client = &r->ends[FROM_CLIENT];
 
     (void)notes;
-    if (r->state == WASM_RELAY_OVER)
+    if (r->base.state == RELAY_OVER)
         return;
     if (r->is_finishing)
         io_want_read(client, false);
     if ((!r->is_finishing && !advance(r, FROM_CLIENT)) || !advance(r, TO_CLIENT))
         cut(r, OUTCOME_EXTENSION_FAILED);
-    else if (client->failed || (r->ends[TO_CLIENT].failed && r->outcome == OUTCOME_NONE))
+    else if (client->failed || (r->ends[TO_CLIENT].failed && r->base.outcome == OUTCOME_NONE))
         cut(r, OUTCOME_NONE);
     else if (r->is_finishing && (io_is_shut(client) || client->write_error))
-        set_state(r, WASM_RELAY_OVER);
+        set_state(r, RELAY_OVER);
     else if (r->is_finishing)
         (void)wait_until(r, now(r) + FINISH_POLL_MS);
-    else if (r->state == WASM_RELAY_OPENING && r->stages[r->count - 1].is_open)
-        set_state(r, WASM_RELAY_OPEN);
+    else if (r->base.state == RELAY_OPENING && r->stages[r->count - 1].is_open)
+        set_state(r, RELAY_OPEN);
 }
 
 /* ---- for the connection ---- */
-
-bool wasm_relay_is_needed(const struct listener *l)
-{
-    for (size_t i = 0; i < l->extension_count; i++) {
-        if (l->extensions[i]->module.is_network)
-            return true;
-    }
-    return false;
-}
 
 static void add_stage(struct wasm_relay *r, struct worker *w, const struct extension *e)
 {
@@ -320,14 +309,15 @@ static void add_stage(struct wasm_relay *r, struct worker *w, const struct exten
         wasm_link_join(link, &s->request);
 }
 
-struct wasm_relay *wasm_relay_open(struct client *client, const struct stream_info *info,
-                                   struct io *io, struct bytes *first, unsigned note)
+static struct relay *open_relay(struct client *client, const struct stream_info *info,
+                                struct io *io, struct bytes *first, unsigned note)
 {
     struct worker *w = client->worker;
     const struct listener *l = info->listener;
     struct wasm_relay *r = mem_zalloc(sizeof(*r) + l->extension_count * sizeof(struct stage));
     unsigned shift = io->note_shift;
 
+    r->base.client = &r->ends[FROM_CLIENT];
     r->client = client;
     r->owner = io->task;
     r->note = note;
@@ -345,30 +335,13 @@ struct wasm_relay *wasm_relay_open(struct client *client, const struct stream_in
     io_reset_at_crash(&r->ends[FROM_CLIENT]); /* the owner has only the pair from now on */
     io_pair(&r->ends[TO_CLIENT], &r->task, 0, io, r->owner, shift);
     task_wake(&r->task, N_GO);
-    return r;
+    return &r->base;
 }
 
-void wasm_relay_set_tunnel(struct wasm_relay *r, const struct stream_info *tunnel)
+static void finish_relay(struct relay *base)
 {
-    if (r)
-        r->tunnel = tunnel;
-}
+    struct wasm_relay *r = CONTAINER(base, struct wasm_relay, base);
 
-bool wasm_relay_misses_module(const struct listener *then, const struct listener *now)
-{
-    for (size_t i = 0; i < now->extension_count; i++) {
-        bool is_missed = now->extensions[i]->module.is_network;
-
-        for (size_t k = 0; is_missed && k < then->extension_count; k++)
-            is_missed = !str_eq(then->extensions[k]->digest, now->extensions[i]->digest);
-        if (is_missed)
-            return true;
-    }
-    return false;
-}
-
-void wasm_relay_finish(struct wasm_relay *r)
-{
     r->is_finishing = true;
     task_wake(&r->task, N_GO);
 }
@@ -378,11 +351,11 @@ static void free_relay(struct reap *reap)
     mem_free(CONTAINER(reap, struct wasm_relay, reap));
 }
 
-void wasm_relay_close(struct wasm_relay *r)
+static void close_relay(struct relay *base)
 {
-    if (!r)
-        return;
-    if (r->state != WASM_RELAY_OVER)
+    struct wasm_relay *r = CONTAINER(base, struct wasm_relay, base);
+
+    if (r->base.state != RELAY_OVER)
         io_reset(&r->ends[FROM_CLIENT]);
     for (size_t i = 0; i < r->count; i++) {
         if (r->stages[i].request.link)
@@ -402,17 +375,4 @@ void wasm_relay_close(struct wasm_relay *r)
     loop_reap(r->owner->loop, &r->reap, free_relay);
 }
 
-enum wasm_relay_state wasm_relay_state(const struct wasm_relay *r)
-{
-    return r->state;
-}
-
-enum outcome wasm_relay_outcome(const struct wasm_relay *r)
-{
-    return r->outcome;
-}
-
-const struct io *wasm_relay_client(const struct wasm_relay *r)
-{
-    return &r->ends[FROM_CLIENT];
-}
+const struct relay_hooks wasm_relay_hooks = {open_relay, finish_relay, close_relay};

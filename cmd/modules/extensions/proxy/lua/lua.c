@@ -93,7 +93,7 @@ static void script_unref(struct lua_script *s)
 /* Return the worker's instance of the script. One that has run out of memory is replaced. */
 static struct lua_script *script_for(struct worker *w, const struct extension *e)
 {
-    struct lua_script *s = map_get(w->slots[SLOT_LUA], e->digest);
+    struct lua_script *s = map_get(&worker_extensions(w)->scripts, e->digest);
 
     if (s && s->code && script_is_broken(s->code)) {
         script_unref(s);
@@ -101,7 +101,7 @@ static struct lua_script *script_for(struct worker *w, const struct extension *e
     }
     if (!s) {
         s = script_open(e);
-        map_put(w->slots[SLOT_LUA], e->digest, s);
+        map_put(&worker_extensions(w)->scripts, e->digest, s);
     }
     s->refs++;
     return s;
@@ -122,19 +122,11 @@ static bool is_used_by(const struct snapshot *s, struct str digest)
     return false;
 }
 
-void lua_init(struct worker *w)
-{
-    struct map *scripts = MEM_NEW(struct map);
-
-    map_init(scripts);
-    w->slots[SLOT_LUA] = scripts;
-}
-
 void lua_trim(struct worker *w)
 {
     struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(w->slots[SLOT_LUA], &i));) {
+    for (size_t i = 0; (e = map_each(&worker_extensions(w)->scripts, &i));) {
         struct lua_script *gone = e->value;
 
         if (is_used_by(w->snap->root, e->key))
@@ -142,7 +134,7 @@ void lua_trim(struct worker *w)
         problem_clear_on(gone->name, PROBLEM_LUA_FAIL_OPEN);
         problem_clear_on(gone->name, PROBLEM_LUA_CLUSTER);
         problem_clear_on(gone->name, PROBLEM_NOTE);
-        map_del(w->slots[SLOT_LUA], e->key);
+        map_del(&worker_extensions(w)->scripts, e->key);
         script_unref(gone);
     }
 }
@@ -151,10 +143,8 @@ void lua_done(struct worker *w)
 {
     struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(w->slots[SLOT_LUA], &i));)
+    for (size_t i = 0; (e = map_each(&worker_extensions(w)->scripts, &i));)
         script_unref(e->value);
-    map_done(w->slots[SLOT_LUA]);
-    mem_free(w->slots[SLOT_LUA]);
 }
 
 /* ---- objects ---- */

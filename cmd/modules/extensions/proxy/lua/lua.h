@@ -17,7 +17,6 @@
 
 extern const struct extension_engine lua_engine;
 
-void lua_init(struct worker *w);
 /* Free the scripts that no listener uses any more. */
 void lua_trim(struct worker *w);
 void lua_done(struct worker *w);

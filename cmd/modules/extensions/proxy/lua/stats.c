@@ -77,7 +77,7 @@ static int push_metric(lua_State *l, const struct method *methods, bool is_gauge
 
     lua_newtable(l);
     for (const struct method *m = methods; m->name; m++) {
-        lua_pushlightuserdata(l, w->proxy->custom_metrics);
+        lua_pushlightuserdata(l, worker_extensions(w)->metrics);
         lua_push(l, name);
         lua_pushboolean(l, is_gauge);
         lua_pushinteger(l, m->operation);
