@@ -1,5 +1,6 @@
 # make              build build/release/weft; installs nothing, and names the packages that are missing
 # make TLS=openssl  build build/release-openssl/weft on the system's OpenSSL; the other targets take TLS= too
+# make MODULES=none build build/release-core/weft without the optional features, for tests; make check takes it too
 # make GUIDED=1     optimize with a profile of test/world/ordinary_test.c, as for the packages
 # make build-deps   install the packages that a build needs
 # make clean        remove objects and programs, but not mbedTLS
@@ -17,8 +18,10 @@ DEFAULT_TLS := mbedtls
 TLS_CHOICES := mbedtls openssl
 export TLS ?= $(DEFAULT_TLS)
 $(if $(filter-out 1,$(words $(TLS)))$(filter-out $(TLS_CHOICES),$(TLS)),$(error TLS=$(TLS): use one of: $(TLS_CHOICES)))
-VARIANT := $(filter-out $(DEFAULT_TLS),$(TLS))
-sources  = $(sort $(shell find $1 -name '$2' $(foreach l,$(filter-out $(TLS),$(TLS_CHOICES)),! -path '*/$l/*')))
+$(if $(filter-out none,$(MODULES)),$(error MODULES=$(MODULES): use MODULES=none, or leave it out))
+VARIANT := $(subst $() ,-,$(strip $(filter-out $(DEFAULT_TLS),$(TLS)) $(MODULES:none=core)))
+sources  = $(sort $(shell find $1 -name '$2' $(if $(MODULES),! -path '*cmd/modules/*') \
+    $(foreach l,$(filter-out $(TLS),$(TLS_CHOICES)),! -path '*/$l/*')))
 # pki/mbedtls.sh builds mbedTLS in $(DEPS); MBEDTLS_ARCHIVE=FILE spares its download. pki/mbedtls/accel*.c replace its
 # slowest primitives, unless ACCEL=0.
 ACCEL  ?= 1
@@ -44,7 +47,7 @@ RELEASED := 2027-01-05
 # git archive writes the commit into .commit. Other copies without git can say: make COMMIT=...
 COMMIT  := $(shell { grep -E '^[0-9a-f]{40}' .commit || { test -e .git && git rev-parse HEAD; } \
     || echo unknown; } 2>/dev/null | cut -c1-12)
-SRC     := $(call sources,mesh store pki proxy cmd,*.c)
+SRC     := $(call sources,mesh store pki proxy cmd,*.c) $(if $(MODULES),test/no_modules.c)
 SRC     := $(if $(STOCK),$(filter-out pki/mbedtls/accel%,$(SRC)),$(SRC))
 OBJ     := $(SRC:%.c=$(O)/%.o)
 
@@ -206,7 +209,7 @@ build-deps:
 # For a make that a recipe starts.
 JOBS := $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc))
 
-clean: ; rm -rf $(foreach d,release profile quick asan tsan fuzz coverage,build/$d $(TLS_CHOICES:%=build/$d-%))
+clean: ; rm -rf $(foreach d,release profile quick asan tsan fuzz coverage,build/$d build/$d-*core $(TLS_CHOICES:%=build/$d-%))
 
 help:
 	@for file in Makefile $(PARTS); do sed -n '/^$$/{p;q;}; s/^# \{0,1\}//p' $$file; done

@@ -29,12 +29,14 @@
 # ---- building the tests ----
 
 TESTLIB := $(B)/libweft-test.a
-TESTS   := $(patsubst test/%.c,$(B)/test/%,$(call sources,test/unit,*_test.c))
-STORIES := $(patsubst test/%.c,$(B)/test/%,$(wildcard test/world/*_test.c))
+# The programs of these sources, except those that MODULES=none cannot run.
+programs_of = $(patsubst test/%.c,$(B)/test/%,$(if $(MODULES),$(shell grep -LE '"cmd/modules/|Needs the module' $1),$1))
+TESTS   := $(call programs_of,$(call sources,test/unit,*_test.c))
+STORIES := $(call programs_of,$(wildcard test/world/*_test.c))
 SOAKS   := $(patsubst test/%.c,$(B)/test/%,$(wildcard test/soak/*_test.c))
 LOAD    := $(B)/test/load/agents
 MEMBER  := $(B)/test/gossip/member
-FUZZ    := $(patsubst test/%.c,$(B)/test/%,$(call sources,test/fuzz,fuzz_*.c))
+FUZZ    := $(call programs_of,$(call sources,test/fuzz,fuzz_*.c))
 object_of = $(1:$(B)/%=$(O)/%.o)
 
 # All but main(), for tests and fuzzers: a thin archive, of which each program links what it needs.
@@ -164,7 +166,7 @@ deps:
 	$(Q)DEPS=$(DEPS) $(PACKAGES) install $(BUILD) demo package check test
 
 GROUPS := $(shell sed -n 's/^\[\(check.*\)\]$$/\1/p' test/run/groups.toml)
-$(GROUPS): export TLS_VARIANT := $(VARIANT)
+$(GROUPS): export WEFT_VARIANT := $(VARIANT)
 $(GROUPS): check-deps
 	$(Q)test/run/groups.py $@
 

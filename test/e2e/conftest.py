@@ -34,6 +34,7 @@ os.environ["no_proxy"] = os.environ["NO_PROXY"] = ",".join(filter(None, DIRECT))
 def pytest_configure(config):
     config.addinivalue_line("markers", "takes_long: runs only with CHECK_LONG in the environment")
     config.addinivalue_line("markers", "with_envoy: of its file, only such tests run with WEFT_PROXY=envoy")
+    config.addinivalue_line("markers", "needs_module(name): does not run with the build of make MODULES=none")
     config.pluginmanager.register(Failures(config))
     adapters.extend([plain_app.substitute, unrecorded_release])
     if ON_ENVOY:
@@ -41,8 +42,10 @@ def pytest_configure(config):
 
 
 def pytest_collection_modifyitems(config, items):
-    """Leave out the long cases. They are not skipped, because a group fails if it skips a test."""
+    """Leave out what does not apply. It is not skipped, because a group fails if it skips a test."""
     out = [] if IS_LONG else [i for i in items if i.get_closest_marker("takes_long")]
+    if binary().endswith("-core/weft"):
+        out += [i for i in items if i.get_closest_marker("needs_module") and i not in out]
     config.hook.pytest_deselected(items=out)
     items[:] = [i for i in items if i not in out]
 

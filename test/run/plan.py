@@ -42,6 +42,7 @@ class Group:
     asan: bool = False
     tls: str = ""
     guided: bool = False
+    core: bool = False
     dist: bool = False
     files_of: tuple[str, ...] = ()
     on_envoy: str = ""
@@ -113,12 +114,13 @@ def variant_of(group: Group) -> tuple[str, dict[str, str], list[str]]:
         (group.asan, "asan", "asan/weft", "make MODE=asan all"),
         (group.tls, group.tls, f"release-{group.tls}/weft", f"make TLS={group.tls} all"),
         (group.guided, "guided", "release/weft-guided", "make GUIDED=1 build/release/weft-guided"),
+        (group.core, "core", "release-core/weft", "make MODULES=none all"),
     ):
         if applies:
             return f":{name}", {"WEFT_BIN": str(ROOT / "build" / binary)}, [build]
     variables = {"CHECK_LONG": "1"} if group.long else {}
-    if library := os.environ.get("TLS_VARIANT"):  # as after make check TLS=openssl
-        variables["WEFT_BIN"] = str(ROOT / f"build/release-{library}/weft")
+    if variant := os.environ.get("WEFT_VARIANT"):  # as after make check TLS=openssl
+        variables["WEFT_BIN"] = str(ROOT / f"build/release-{variant}/weft")
     if group.dist:
         variables["WEFT_DIST"] = "keep"
     return ":long" * group.long, variables, [BUILD_DIST] * group.dist
