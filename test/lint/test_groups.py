@@ -343,7 +343,7 @@ def test_the_durations_of_passed_files_are_recorded(run_files):
 
 
 def test_the_files_run_against_the_library_that_make_was_given(monkeypatch):
-    monkeypatch.setenv("TLS_VARIANT", "openssl")
+    monkeypatch.setenv("WEFT_VARIANT", "openssl")
     jobs = [job for job in groups.plan_of(TABLE, ["check"]).tests if job.source]
     assert {job.variables["WEFT_BIN"] for job in jobs} == {str(ROOT / "build/release-openssl/weft")}
 
