@@ -322,17 +322,19 @@ def test_agents_and_commands_go_on_when_the_writer_loses_its_power(mesh, servers
 
 def test_a_write_whose_answer_is_lost_is_reported_as_unknown_and_not_repeated(mesh, servers):
     follower, writer = servers.followers()[0], servers.writer()
-    env = {"WEFT_TOKEN": succeed(writer.weft("operator", "create", "carol", "--role", "admin")).strip()}
-    link = f"ip saddr {writer.host.ip4} tcp sport {LINK_PORT}"
-    # Nothing arrives from the answer on, which is longer than an acknowledgement and shorter than a beat.
+    laptop = mesh["laptop"]
+    # This write waits for the follower's link, which may still be recovering from an earlier outage.
+    env = {"WEFT_TOKEN": succeed(follower.weft("operator", "create", "carol", "--role", "admin")).strip()}
+    # Once the command connects, only acknowledgements arrive from the writer.
     follower.nft(
-        "table inet blocked {\nset lost { type ipv4_addr; flags dynamic; }\n"
+        "table inet blocked {\nset called { type inet_proto; flags dynamic; }\n"
         "chain in {\ntype filter hook input priority -10\n"
-        f"{link} ip length 450-1450 add @lost {{ ip saddr }}\n{link} ip saddr @lost drop\n}}\n}}\n"
+        f"ip saddr {laptop.ip4} tcp flags syn add @called {{ ip protocol }}\n"
+        f"ip saddr {writer.host.ip4} tcp sport {LINK_PORT} ip length > 100 ip protocol @called drop\n}}\n}}\n"
     )
     before = len(writer.get("/v1/tokens")["items"])
     try:
-        process = follower.host.start("token", binary(), "token", "create", env=env | {"WEFT_SERVER": follower.address})
+        process = laptop.start("token", binary(), "token", "create", env=env | {"WEFT_SERVER": follower.address})
         wait_until("the writer has made it", lambda: len(writer.get("/v1/tokens")["items"]) > before)
         writer.kill()
         wait_until("the command ends", lambda: not process.alive())
