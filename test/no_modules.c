@@ -2,7 +2,7 @@
 #include "cmd/agent/state/module.h"
 #include "cmd/cli/module.h"
 #include "cmd/server/state/module.h"
-#include "mesh/document/module.h"
+#include "mesh/kinds/module.h"
 #include "proxy/module.h"
 
 #include <stddef.h>

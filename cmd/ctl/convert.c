@@ -10,8 +10,8 @@
 #include "cmd/ctl/files.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/limits.h"
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/document/decode.h"
+#include "mesh/document/derivation.h"
 #include "mesh/document/encode.h"
 #include "mesh/document/ini_write.h"
 #include "mesh/format/json.h"
@@ -72,7 +72,7 @@ static void derive_inputs(struct conversion *c, const char *domain)
     struct object_list read = {0};
 
     for (size_t i = 0; i < c->objects.count; i++) {
-        if (derive_reads(c->objects.items[i]->meta.kind))
+        if (derivation_reads(NULL, &c->objects.items[i]->meta))
             object_list_add(&read, &c->arena, c->objects.items[i]);
     }
     validate_duplicates(&read, &c->findings);

@@ -1,6 +1,6 @@
 /* The column "documents" of the table of modules. */
 #include "cmd/modules/table.h"
-#include "mesh/document/module.h"
+#include "mesh/kinds/module.h"
 
 #include <stddef.h>
 

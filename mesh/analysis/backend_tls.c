@@ -73,7 +73,7 @@ static const struct object *find_neighbour(struct world *w, const struct object 
         workloads_select(w, (struct workload_query){.roles = ROLE_OF_GATEWAY, .host = host});
 
     for (const struct known_workload *x; (x = selection_next(&s));) {
-        const struct str name = labels_get(&x->labels, STR(GWAPI_GATEWAY_LABEL));
+        const struct str name = labels_get(&x->labels, STR(GATEWAY_NAME_LABEL));
         const struct object *other =
             name.n ? world_find(w, KIND_KUBERNETES_GATEWAY, x->ns, name) : NULL;
 
@@ -86,7 +86,7 @@ static const struct object *find_neighbour(struct world *w, const struct object 
 /* The gateways of a host share its connections to a backend. */
 static void check_neighbours(struct world *w, const struct check *c, const struct object *o)
 {
-    const struct labels labels = {&(struct label){STR(GWAPI_GATEWAY_LABEL), o->meta.name}, 1};
+    const struct labels labels = {&(struct label){STR(GATEWAY_NAME_LABEL), o->meta.name}, 1};
     struct selection s = workloads_select(
         w, (struct workload_query){.roles = ROLE_OF_GATEWAY, .ns = o->meta.ns, .labels = &labels});
 

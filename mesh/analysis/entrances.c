@@ -1,8 +1,8 @@
 #include "mesh/analysis/entrances.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/catalog/host_grants.h"
+#include "mesh/document/derivation.h"
 #include "mesh/document/encode.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/site.h"

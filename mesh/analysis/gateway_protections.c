@@ -2,7 +2,6 @@
  * whose backends are open, and routes that lead past the restrictions of a site. */
 #include "mesh/analysis/parts.h"
 
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/analysis/sites.h"
 #include "mesh/expr/url.h"
@@ -110,7 +109,7 @@ static bool is_first_visit(struct search *x, const char *kind, struct str key)
 
 static bool is_target(const struct policy_target *target, const struct known_workload *k)
 {
-    const struct str name = labels_get(&k->labels, STR(GWAPI_GATEWAY_LABEL));
+    const struct str name = labels_get(&k->labels, STR(GATEWAY_NAME_LABEL));
     const struct target_ref *t;
 
     for (size_t i = 0; (t = policy_target_at(target, i)); i++) {

@@ -1,9 +1,9 @@
 /* Documents by their names, hosts, selectors and ports. */
 #include "mesh/analysis/parts.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/document/derivation.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/peer_authentication.h"

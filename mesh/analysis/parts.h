@@ -151,6 +151,22 @@ void repetition_fail(struct world *w, const struct repetition *r, const struct o
 
 /* ---- unsafe.c ---- */
 
+#define KIND_BIT(kind) (UINT64_C(1) << (kind))
+
+enum lasting_input {
+    ANY_DOCUMENT, /* it has no nodes */
+    PROTECTING,   /* only one that protects something */
+    WITH_NODES,   /* the same, but it is decoded again */
+};
+
+/* A check whose unsafe findings can last. */
+struct lasting_check {
+    enum kind_id kind;
+    void (*check)(struct world *w, const struct check *c, const struct object *o);
+    uint64_t reads; /* a change of these kinds can make an untouched document unsafe */
+    enum lasting_input input;
+};
+
 /* Add the unsafe findings of a document of the index. */
 void unsafe_check(struct world *w, const struct object *o, struct findings *f);
 /* Fill in `exposed`, and refuse the change if that exceeds the limit of comparisons. The index has
@@ -300,16 +316,3 @@ void policies_check_users(struct world *w, const struct check *c, const struct o
 /* mesh_settings.c: warn of what the change of a MeshConfig or MeshNetworks does unasked. */
 void mesh_settings_check_change(struct world *w, struct findings *f);
 void rate_limits_check(struct world *w, const struct check *c, const struct object *o);
-void extensions_check(struct world *w, const struct check *c, const struct object *o);
-
-/* ---- gateway_api.c ---- */
-
-void gateway_api_check_gateway(struct world *w, const struct check *c, const struct object *o);
-void gateway_api_check_route(struct world *w, const struct check *c, const struct object *o);
-void gateway_api_check_backends(struct world *w, const struct check *c, const struct object *o);
-/* Refuse a Gateway or VirtualService that has the name of a derived one. */
-void gateway_api_check_name(struct world *w, const struct check *c, const struct object *o);
-/* Check what a change does to the routes that it does not touch. The index has the state after. */
-void gateway_api_check_change(struct world *w, const struct derivation *before, struct findings *f);
-/* Replace the names of derived documents in the findings that follow `last`, which may be NULL. */
-void gateway_api_reword(const struct world *w, struct findings *f, struct finding *last);

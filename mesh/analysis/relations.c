@@ -139,8 +139,8 @@ void relations_set(struct validate_index *x, struct object *o, bool is_added, st
     if (kind == KIND_AUTHORIZATION_POLICY)
         file_policy(&f);
     /* A site's own limit is only for its routes. */
-    if (site.n == 0 && (kind == KIND_REQUEST_AUTHENTICATION || kind == KIND_RATE_LIMIT ||
-                        kind == KIND_TRAFFIC_EXTENSION || kind == KIND_WASM_PLUGIN))
+    if (site.n == 0 &&
+        (kind == KIND_REQUEST_AUTHENTICATION || kind == KIND_RATE_LIMIT || o->meta.kind->filter))
         file(&f, RELATED_HOST, STR(UNNAMED_HOST));
 }
 

@@ -4,9 +4,9 @@
  * documents, with those that they multiply, repeat more than a little. */
 #include "mesh/analysis/parts.h"
 
-#include "cmd/modules/gateway_api/derive/verdicts.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/document/derivation.h"
 #include "mesh/document/weight.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
@@ -422,7 +422,6 @@ struct repetition repetition_of_mesh(struct world *w)
     const struct derivation *d = w->index->derivation;
     struct repetition sum = {0};
     struct scale s = {.w = w};
-    const struct source *route;
 
     for (enum kind_id kind = 0; kind < KIND_COUNT; kind++) {
         const struct multimap_list list = world_of_kind(w, kind);
@@ -430,8 +429,8 @@ struct repetition repetition_of_mesh(struct world *w)
         for (size_t i = 0; repeaters[kind].excess && i < list.count; i++)
             add_document(&s, list.items[i], &sum);
     }
-    for (size_t i = 0; d && (route = derivation_source_at(d, i)); i++)
-        add(w, &sum, route->object, route->excess);
+    for (size_t i = 0; d && i < d->original_count; i++)
+        add(w, &sum, d->originals[i].document, d->originals[i].excess);
     scale_done(&s);
     return sum;
 }
@@ -502,7 +501,7 @@ bool repetition_may_grow(struct world *w, const struct object_list *written,
         add_document(&s, list.items[i], &sum);
     map_done(&m.seen);
     scale_done(&s);
-    return sum.bytes + derivation_excess(w->index->derivation) - derivation_excess(before) > LITTLE;
+    return sum.bytes + (before ? w->index->derivation->excess - before->excess : 0) > LITTLE;
 }
 
 bool repetition_is_over(const struct repetition *r)

@@ -1,8 +1,8 @@
 /* Selectors and targets: those that match nothing, and those that match the same workload. */
 #include "mesh/analysis/parts.h"
 
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/sidecar.h"
@@ -97,35 +97,14 @@ static bool check_labels(const struct check *c, const struct object *o)
     return true;
 }
 
-/* Istio gives these labels to the pods of a Gateway. */
-static bool is_label_of_pods(const struct object *gateway, const struct label *l)
+static bool is_reported_by_module(struct world *w, const struct check *c,
+                                  const struct workload_query *q, const struct node *at)
 {
-    const struct gwapi_gateway *g = gateway->spec;
-    const struct labels one = {&(struct label){l->key, l->value}, 1};
-
-    return labels_match(&gateway->meta.labels, &one) ||
-           labels_match(&g->infrastructure.labels, &one) ||
-           (str_has_word(STR("istio.io/gateway-name " GWAPI_GATEWAY_LABEL), l->key) &&
-            str_eq(l->value, gateway->meta.name));
-}
-
-/* Return a Gateway whose pods the query would select in a cluster, if hosts serve it; or NULL. */
-static const struct object *find_labelled_gateway(struct world *w, struct workload_query q)
-{
-    struct multimap_list all = world_of_kind(w, KIND_KUBERNETES_GATEWAY);
-
-    for (const struct object *o; world_may_search(w, 1) && (o = pop_last(&all));) {
-        const struct labels name = {&(struct label){STR(GWAPI_GATEWAY_LABEL), o->meta.name}, 1};
-        size_t i = 0;
-
-        while (i < q.labels->count && is_label_of_pods(o, &q.labels->items[i]))
-            i++;
-        if (i == q.labels->count && (q.ns.n == 0 || str_eq(q.ns, o->meta.ns)) &&
-            workloads_first(w, (struct workload_query){
-                                   .roles = ROLE_OF_GATEWAY, .ns = o->meta.ns, .labels = &name}))
-            return o;
+    for (const struct document_module *const *m = document_modules; *m; m++) {
+        if ((*m)->check_selector && (*m)->check_selector(w, c, q, at))
+            return true;
     }
-    return NULL;
+    return false;
 }
 
 static void check_selected(struct world *w, const struct check *c, const struct object *o)
@@ -133,7 +112,6 @@ static void check_selected(struct world *w, const struct check *c, const struct 
     struct workload_query q = selectors_query(w, o);
     bool is_root = str_eq(o->meta.ns, w->root_namespace);
     enum kind_id kind = o->meta.kind->id;
-    const struct object *gateway;
 
     if (kind == KIND_PEER_AUTHENTICATION && is_root && q.labels->count > 0) {
         UNSAFE_IF(protection_is_in(o) && !selectors_inherits_strict(w, o), c, FIND_NO_WORKLOAD,
@@ -154,15 +132,8 @@ static void check_selected(struct world *w, const struct check *c, const struct 
                 "the namespace %.*s has no workload, so nothing is selected", STR_ARG(q.ns));
         return;
     }
-    gateway = protection_is_in(o) ? find_labelled_gateway(w, q) : NULL;
-    if (gateway) {
-        UNSAFE(c, FIND_NO_WORKLOAD, selector_node(o),
-               "the hosts of %.*s do not get its labels, so nothing is selected",
-               STR_ARG(object_label(&w->scratch, &gateway->meta)))
-            ->hint = arena_printf(c->f->arena, "select the label " GWAPI_GATEWAY_LABEL ": %.*s",
-                                  STR_ARG(gateway->meta.name));
+    if (protection_is_in(o) && is_reported_by_module(w, c, &q, selector_node(o)))
         return;
-    }
     WARN_AS(c, FIND_NO_WORKLOAD, selector_node(o),
             "no workload %s%.*s has the labels %.*s, so nothing is selected",
             q.ns.n ? "of the namespace " : "of the mesh", STR_ARG(q.ns),

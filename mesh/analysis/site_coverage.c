@@ -9,11 +9,10 @@
  * is new to a host is compared with its routes in the same way. */
 #include "mesh/analysis/entrances.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/selectors.h"
+#include "mesh/document/derivation.h"
 #include "mesh/document/encode.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/rate_limit.h"
@@ -57,8 +56,7 @@ static bool selects(const struct world *w, const struct object *policy,
 
     for (size_t i = 0; (t = policy_target_at(target, i)); i++) {
         if (str_eq(policy->meta.ns, k->ns) && target_ref_is_gateway(t) == is_gateway &&
-            str_eq(t->name,
-                   is_gateway ? labels_get(&k->labels, STR(GWAPI_GATEWAY_LABEL)) : k->name))
+            str_eq(t->name, is_gateway ? labels_get(&k->labels, STR(GATEWAY_NAME_LABEL)) : k->name))
             return true;
     }
     return !policy_target_at(target, 0) && labels_match(&k->labels, &target->selector.labels) &&
@@ -947,12 +945,15 @@ static struct object_list find_general(struct world *w, const struct moved_route
 
 static bool has_policies(const struct world *w)
 {
-    static const enum kind_id kinds[] = {KIND_AUTHORIZATION_POLICY, KIND_REQUEST_AUTHENTICATION,
-                                         KIND_RATE_LIMIT, KIND_TRAFFIC_EXTENSION, KIND_WASM_PLUGIN};
     bool has = false;
 
-    for (size_t i = 0; i < COUNT(kinds); i++)
-        has |= world_of_kind(w, kinds[i]).count > 0;
+    for (enum kind_id id = 0; id < KIND_COUNT && !has; id++) {
+        const struct kind *k = kind_get(id);
+
+        has = (id == KIND_AUTHORIZATION_POLICY || id == KIND_REQUEST_AUTHENTICATION ||
+               id == KIND_RATE_LIMIT || (k && k->filter)) &&
+              world_of_kind(w, id).count > 0;
+    }
     return has;
 }
 

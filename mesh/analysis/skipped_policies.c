@@ -1,8 +1,8 @@
 /* Policies of other products that --skip-kinds has dropped, and what is served without them. */
 #include "mesh/analysis/parts.h"
 
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/document/decode.h"
+#include "mesh/kinds/module.h"
 
 #define NAMES_LISTED 20u
 
@@ -22,16 +22,15 @@ static void add_name(struct losers *l, struct str name)
 
 static bool is_attached(const struct object *route, const struct object *gateway)
 {
-    const struct gwapi_route *r = route->spec;
+    const struct route_reference *r;
+    struct arena a = {0};
+    bool is = false;
 
-    for (size_t i = 0; i < r->parents_count; i++) {
-        const struct gwapi_parent *p = &r->parents[i];
-
-        if (str_eq(p->name, gateway->meta.name) && !gwapi_parent_is_service(p) &&
-            str_eq(p->ns.n ? p->ns : route->meta.ns, gateway->meta.ns))
-            return true;
-    }
-    return false;
+    for (r = route->meta.kind->route->references(route, &a); r && !is; r = r->next)
+        is = r->role == ROUTE_PARENT && str_eq(r->kind, STR("Gateway")) &&
+             str_eq(r->name, gateway->meta.name) && str_eq(r->ns, gateway->meta.ns);
+    arena_done(&a);
+    return is;
 }
 
 static void add_document(struct losers *l, const struct object *o)

@@ -5,10 +5,9 @@
 #include "mesh/analysis/sites.h"
 #include "mesh/document/decode.h"
 #include "mesh/document/encode.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/site.h"
-
-#define KIND_BIT(kind) (UINT64_C(1) << (kind))
 
 #define DELEGATES KIND_BIT(KIND_COUNT) /* VirtualServices without hosts */
 
@@ -24,19 +23,7 @@ _Static_assert(KIND_COUNT < 64, "a kind is a bit");
      KIND_BIT(KIND_HTTP_ROUTE) | KIND_BIT(KIND_GRPC_ROUTE))
 #define SITES (WORKLOADS | KIND_BIT(KIND_GATEWAY) | KIND_BIT(KIND_AUTHORIZATION_POLICY))
 
-enum input {
-    ANY_DOCUMENT, /* it has no nodes */
-    PROTECTING,   /* only one that protects something */
-    WITH_NODES,   /* the same, but it is decoded again */
-};
-
-/* The checks whose unsafe findings can last. */
-static const struct {
-    enum kind_id kind;
-    void (*check)(struct world *w, const struct check *c, const struct object *o);
-    uint64_t reads; /* a change of these kinds can make an untouched document unsafe */
-    enum input input;
-} checks[] = {
+static const struct lasting_check checks[] = {
     {KIND_AUTHORIZATION_POLICY, policies_check, KIND_BIT(KIND_REQUEST_AUTHENTICATION), PROTECTING},
     {KIND_AUTHORIZATION_POLICY, connections_check, 0, PROTECTING},
     {KIND_AUTHORIZATION_POLICY, selectors_check, 0, PROTECTING},
@@ -49,10 +36,6 @@ static const struct {
     {KIND_RATE_LIMIT, selectors_check, 0, PROTECTING},
     {KIND_RATE_LIMIT, rate_limits_check, 0, PROTECTING},
     {KIND_RATE_LIMIT, ports_check_http, 0, PROTECTING},
-    {KIND_WASM_PLUGIN, selectors_check, 0, PROTECTING},
-    {KIND_WASM_PLUGIN, extensions_check, 0, PROTECTING},
-    {KIND_TRAFFIC_EXTENSION, selectors_check, 0, PROTECTING},
-    {KIND_TRAFFIC_EXTENSION, extensions_check, 0, PROTECTING},
     {KIND_VIRTUAL_SERVICE, uncaptured_check, ENTRIES, PROTECTING},
     {KIND_VIRTUAL_SERVICE, routes_check_twins, 0, PROTECTING},
     {KIND_VIRTUAL_SERVICE, merged_routes_check, 0, PROTECTING},
@@ -71,6 +54,20 @@ static const struct {
     {KIND_GATEWAY, sites_check_open, WORKLOADS, ANY_DOCUMENT},
     {KIND_GATEWAY, sites_check_policies, KIND_BIT(KIND_AUTHORIZATION_POLICY), ANY_DOCUMENT},
 };
+
+/* Return a check of the core, or after those one of a module. NULL past the end. */
+static const struct lasting_check *check_at(size_t i)
+{
+    if (i < COUNT(checks))
+        return &checks[i];
+    i -= COUNT(checks);
+    for (const struct document_module *const *m = document_modules; *m; m++) {
+        if (i < (*m)->lasting_check_count)
+            return &(*m)->lasting_checks[i];
+        i -= (*m)->lasting_check_count;
+    }
+    return NULL;
+}
 
 static const struct object *with_nodes(const struct object *o, struct arena *a)
 {
@@ -100,31 +97,31 @@ static uint64_t touched_kinds(const struct world *w)
     return kinds;
 }
 
-static bool is_wanted(size_t row, uint64_t changed)
+static bool is_wanted(const struct lasting_check *row, uint64_t changed)
 {
-    return changed == 0 || (checks[row].reads & changed);
+    return changed == 0 || (row->reads & changed);
 }
 
 /* Of the documents beyond its own and the root namespace, only those can hold up an editor that
  * restrict the way to its services. These checks tell them from the documents of other teams. */
-static bool is_about_backends(size_t row)
+static bool is_about_backends(const struct lasting_check *row)
 {
-    return checks[row].check == sites_check_open ||
-           checks[row].check == gateway_protections_check_password ||
-           checks[row].check == gateway_protections_check_sites;
+    return row->check == sites_check_open || row->check == gateway_protections_check_password ||
+           row->check == gateway_protections_check_sites;
 }
 
 void unsafe_check(struct world *w, const struct object *o, struct findings *f)
 {
     const bool protects = protection_is_in(o), is_binding = world_is_binding(w, o->meta.ns);
+    const struct lasting_check *row;
     struct findings own;
 
     findings_init(&own, f->arena);
-    for (size_t i = 0; i < COUNT(checks); i++) {
-        if (checks[i].kind == o->meta.kind->id && is_wanted(i, w->changed_kinds) &&
-            (protects || checks[i].input == ANY_DOCUMENT) && (is_binding || is_about_backends(i)))
-            checks[i].check(w, &(struct check){&o->meta, &own},
-                            checks[i].input == WITH_NODES ? with_nodes(o, f->arena) : o);
+    for (size_t i = 0; (row = check_at(i)); i++) {
+        if (row->kind == o->meta.kind->id && is_wanted(row, w->changed_kinds) &&
+            (protects || row->input == ANY_DOCUMENT) && (is_binding || is_about_backends(row)))
+            row->check(w, &(struct check){&o->meta, &own},
+                       row->input == WITH_NODES ? with_nodes(o, f->arena) : o);
     }
     for (const struct finding *x = own.first; x; x = x->next) {
         if (x->is_unsafe)
@@ -172,11 +169,12 @@ static void check_within_budget(struct world *w, struct map *budgets, const stru
 
 static void visit_unsafe(struct world *w, validate_unsafe_fn *found, void *arg)
 {
+    const struct lasting_check *row;
     struct map budgets = {0};
     uint64_t kinds = 0;
 
-    for (size_t i = 0; i < COUNT(checks); i++)
-        kinds |= is_wanted(i, w->changed_kinds) ? KIND_BIT(checks[i].kind) : 0;
+    for (size_t i = 0; (row = check_at(i)); i++)
+        kinds |= is_wanted(row, w->changed_kinds) ? KIND_BIT(row->kind) : 0;
     for (enum kind_id kind = 0; kind < KIND_COUNT; kind++) {
         struct multimap_list list = world_of_kind(w, kind);
 

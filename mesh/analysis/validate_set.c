@@ -1,21 +1,18 @@
 /* Which checks a document gets, and which others a change concerns. */
 #include "mesh/analysis/parts.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
-#include "cmd/modules/providers/documents/identity_provider.h"
-#include "mesh/analysis/backend_tls.h"
-#include "mesh/analysis/istio_conventions.h"
 #include "mesh/analysis/ports.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/analysis/sites.h"
 #include "mesh/base/limits.h"
+#include "mesh/document/derivation.h"
 #include "mesh/document/encode.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/service_entry.h"
-#include "mesh/kinds/shared_issuers.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/schema/namespace_list.h"
@@ -45,46 +42,16 @@ static void check_secrets(struct world *w, const struct check *c, const struct o
         check_authorities(w->scope, c, o->spec);
 }
 
-static void check_provider(struct world *w, const struct check *c, const struct object *o)
-{
-    const struct identity_provider *p = o->spec;
-    const struct credential k = {.node = p->node, .ca_certificates = p->ca_certificates};
-
-    if (w->root_namespace.n > 0 && !str_eq(o->meta.ns, w->root_namespace))
-        FAIL(c, NULL, FIND_ENVELOPE, "an IdentityProvider belongs in the root namespace %.*s",
-             STR_ARG(w->root_namespace));
-    for (size_t i = 0; i < p->operators_count; i++) {
-        const struct operator_rule *r = &p->operators[i];
-
-        for (size_t n = 0; n < r->namespaces_count; n++) {
-            struct err err;
-
-            if (namespace_list_check_team(r->namespaces[n], w->root_namespace, &err))
-                FAIL(c, check_element(r->node, "namespaces", n), FIND_VALUE, "%s", err.text);
-        }
-    }
-    shared_issuer_check(c, p);
-    if (k.ca_certificates.n > 0 && w->scope && w->scope->check_credential)
-        w->scope->check_credential(c, &k);
-}
-
 #define CHECKS_MAX 7
 
 static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
-    [KIND_GATEWAY] = {gateways_check, sites_check, sites_check_policies, gateway_api_check_name},
+    [KIND_GATEWAY] = {gateways_check, sites_check, sites_check_policies},
     [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check, merged_routes_check,
                               uncaptured_check, gateway_protections_check_routes,
-                              gateway_protections_check_sites, gateway_api_check_name},
-    [KIND_KUBERNETES_GATEWAY] = {gateway_api_check_gateway, istio_conventions_check_labels,
-                                 backend_tls_check},
-    [KIND_BACKEND_TLS_POLICY] = {backend_tls_check},
-    [KIND_HTTP_ROUTE] = {gateway_api_check_route},
-    [KIND_GRPC_ROUTE] = {gateway_api_check_route},
-    [KIND_TLS_ROUTE] = {gateway_api_check_route},
-    [KIND_TCP_ROUTE] = {gateway_api_check_route},
+                              gateway_protections_check_sites},
     [KIND_DESTINATION_RULE] = {destination_rules_check, destination_rules_check_wider,
                                destination_rules_check_subsets, selectors_check,
-                               policy_effects_check, uncaptured_check, gateway_api_check_name},
+                               policy_effects_check, uncaptured_check},
     [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, uncaptured_check_entry},
     [KIND_WORKLOAD_ENTRY] = {services_check_workload},
     [KIND_SERVICE] = {selectors_check},
@@ -95,12 +62,9 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
                                    gateway_protections_check_password},
     [KIND_TELEMETRY] = {selectors_check, policies_check_providers},
     [KIND_PROXY_CONFIG] = {selectors_check},
-    [KIND_WASM_PLUGIN] = {selectors_check, extensions_check},
-    [KIND_TRAFFIC_EXTENSION] = {selectors_check, extensions_check},
     [KIND_RATE_LIMIT] = {rate_limits_check, selectors_check, ports_check_declared,
                          ports_check_http},
-    [KIND_IDENTITY_PROVIDER] = {check_provider},
-    [KIND_CREDENTIAL] = {check_secrets, gateway_api_check_name},
+    [KIND_CREDENTIAL] = {check_secrets},
     [KIND_MESH_CONFIG] = {check_secrets},
 };
 
@@ -114,10 +78,26 @@ static void check_all(struct world *w, const struct object_list *about, struct f
 
         for (size_t k = 0; k < CHECKS_MAX && row[k]; k++)
             row[k](w, &c, o);
+        for (const struct document_module *const *m = document_modules; *m; m++) {
+            if ((*m)->check)
+                (*m)->check(w, &c, o);
+        }
         if (w->omitted_searches > omitted && protection_is_in(o))
             UNSAFE(&c, FIND_LIMIT, NULL,
                    "too many comparisons are needed to check that this protection has an effect")
                 ->hint = STR("apply it with fewer documents, or give it fewer hosts and ports");
+    }
+}
+
+/* Replace the names of derived documents in the findings that follow `last`, which may be NULL. */
+static void reword_findings(const struct world *w, struct findings *f, struct finding *last)
+{
+    const struct derivation *d = w->index->derivation;
+
+    for (struct finding *x = last ? last->next : f->first; d && x; x = x->next) {
+        x->object = derivation_reword(d, x->object, f->arena);
+        x->detail = derivation_reword(d, x->detail, f->arena);
+        x->hint = derivation_reword(d, x->hint, f->arena);
     }
 }
 
@@ -130,7 +110,7 @@ void validate_stored(const struct validate_index *index, const struct object_lis
     world_init(&w, index, scope);
     check_all(&w, some, f);
     skipped_policies_check(&w, f);
-    gateway_api_reword(&w, f, last);
+    reword_findings(&w, f, last);
     world_done(&w);
 }
 
@@ -319,8 +299,10 @@ static void check_dependents(struct world *w, struct findings *f)
     recheck(w, KIND_VIRTUAL_SERVICE, d.has_all_routes ? NULL : &d.routes, routes_check_references,
             f);
     for (enum kind_id kind = 0; w->lost_hosts.count > 0 && kind < KIND_COUNT; kind++) {
-        if (kind_is_route(kind))
-            recheck(w, kind, NULL, gateway_api_check_backends, f);
+        const struct kind *k = kind_get(kind);
+
+        if (k && k->route)
+            recheck(w, kind, NULL, k->route->check_backends, f);
     }
     if (touches_mesh_mode(w))
         recheck(w, KIND_DESTINATION_RULE, NULL, destination_rules_check_strict, f);
@@ -617,11 +599,11 @@ void validate_change(struct validate_index *index, const struct object_list *tou
         check_outside(&w, &t, f);
     if (f->errors == errors)
         check_dependents(&w, f);
-    if (after && f->errors == errors) {
-        gateway_api_check_change(&w, t.before, f);
-        backend_tls_check_change(&w, t.before, f);
+    for (const struct document_module *const *m = document_modules; *m; m++) {
+        if ((*m)->check_change && f->errors == errors)
+            (*m)->check_change(&w, t.before, f);
     }
-    gateway_api_reword(&w, f, last);
+    reword_findings(&w, f, last);
     trial_set(&t, false);
     derivation_free(after);
     world_done(&w);

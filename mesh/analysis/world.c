@@ -1,8 +1,8 @@
 /* One run of the analysis: the documents, and the change under examination. */
 #include "mesh/analysis/parts.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/base/map.h"
+#include "mesh/document/derivation.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/sidecar.h"
 #include "mesh/kinds/virtual_service.h"
@@ -27,14 +27,16 @@ void world_done(struct world *w)
 
 struct multimap_list world_of_kind(const struct world *w, enum kind_id kind)
 {
-    return multimap_get(&w->index->by_kind, str_from(kind_get(kind)->name));
+    const struct kind *k = kind_get(kind);
+
+    return k ? multimap_get(&w->index->by_kind, str_from(k->name)) : (struct multimap_list){0};
 }
 
 const struct object *world_find(struct world *w, enum kind_id kind, struct str ns, struct str name)
 {
     const struct object_meta m = {.kind = kind_get(kind), .ns = ns, .name = name};
 
-    return index_labelled(w->index, object_label(&w->scratch, &m));
+    return m.kind ? index_labelled(w->index, object_label(&w->scratch, &m)) : NULL;
 }
 
 struct str world_fqdn(struct world *w, struct str host, struct str ns)

@@ -1,6 +1,5 @@
 #include "mesh/catalog/entitlement.h"
 
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/kinds.h"
 
@@ -74,7 +73,7 @@ bool entitlement_has_policy(const struct catalog *c, struct str ns, const struct
         return is_granted(s, ns, &t->selector.labels);
     if (s->is_gateway)
         return is_granted(s, ns,
-                          &(struct labels){&(struct label){.key = STR(GWAPI_GATEWAY_LABEL)}, 1});
+                          &(struct labels){&(struct label){.key = STR(GATEWAY_NAME_LABEL)}, 1});
     for (size_t i = 0; (ref = policy_target_at(t, i)); i++) {
         const struct object *o = catalog_target(c, ns, ref);
         const struct labels *selector = o ? catalog_service_selector(o) : NULL;

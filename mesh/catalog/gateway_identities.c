@@ -2,12 +2,12 @@
 
 #include <stdlib.h>
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/document/decode.h"
+#include "mesh/document/derivation.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/virtual_service.h"

@@ -1,10 +1,9 @@
 /* Which workloads a policy selects, and the mutual TLS mode of a port. */
-#include "cmd/modules/extensions/documents/wasm.h"
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/proxy_config.h"
 #include "mesh/kinds/rate_limit.h"
@@ -27,11 +26,7 @@ const struct policy_target *catalog_policy_target(const struct object *o)
         return &((const struct telemetry *)o->spec)->target;
     if (o->meta.kind->id == KIND_PROXY_CONFIG)
         return &((const struct proxy_config *)o->spec)->target;
-    if (o->meta.kind->id == KIND_TRAFFIC_EXTENSION)
-        return &((const struct traffic_extension *)o->spec)->target;
-    if (o->meta.kind->id == KIND_WASM_PLUGIN)
-        return &((const struct wasm_plugin *)o->spec)->target;
-    return NULL;
+    return o->meta.kind->filter ? o->meta.kind->filter->target(o) : NULL;
 }
 
 static bool is_entry(const struct target_ref *t)
@@ -111,7 +106,7 @@ static bool is_attached(const struct catalog *c, struct str ns, const struct tar
     if (s->is_gateway != target_ref_is_gateway(t) || !str_eq(ns, s->ns))
         return false;
     if (s->is_gateway)
-        return str_eq(labels_get(&s->labels, STR(GWAPI_GATEWAY_LABEL)), t->name);
+        return str_eq(labels_get(&s->labels, STR(GATEWAY_NAME_LABEL)), t->name);
     return (!is_entry(t) && str_eq(t->name, s->name)) || offers_workload(o, s);
 }
 

@@ -45,9 +45,7 @@ bool selectors_may_guard(const struct catalog *c, const struct object *o,
 
 bool selectors_may_restrict(const struct object *o)
 {
-    const enum kind_id kind = o->meta.kind->id;
-
-    if (kind == KIND_RATE_LIMIT || kind == KIND_WASM_PLUGIN || kind == KIND_TRAFFIC_EXTENSION)
+    if (o->meta.kind->id == KIND_RATE_LIMIT || o->meta.kind->filter)
         return protection_is_in(o);
     return selectors_is_access_policy(o);
 }

@@ -3,7 +3,6 @@
 
 #include <string.h>
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -14,6 +13,7 @@
 #include "mesh/catalog/service_table.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
+#include "mesh/document/derivation.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/common.h"

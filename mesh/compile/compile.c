@@ -263,7 +263,7 @@ static void find_rules(struct compiler *b)
         p->next = map_get(&b->policies_by_host, p->host);
         map_put(&b->policies_by_host, p->host, p);
     }
-    compile_find_extensions(b);
+    compile_modules_begin(b);
     qsort(b->gateways, b->gateway_count, sizeof(struct object *), object_compare_age);
     qsort(b->limits, b->limit_count, sizeof(struct object *), object_compare_age);
     qsort(b->authorizations, b->authorization_count, sizeof(struct object *), object_compare_age);
@@ -415,7 +415,7 @@ static enum path_mode path_mode_of(const struct mesh_config *m, enum path_mode o
 
 void compile_end(struct compiler *b)
 {
-    compile_drop_extensions(b);
+    compile_modules_end(b);
     compile_drop_common_rules(b);
     host_index_done(&b->unserved);
     host_index_done(&b->seen_hosts);
@@ -510,7 +510,7 @@ static struct snapshot *build(const struct catalog *c, const struct self *self, 
     }
     compile_explicit_listeners(&b);
     compile_egress(&b);
-    compile_caller_extensions(&b);
+    compile_modules_outbound(&b);
     compile_tables_end(&b);
     compile_end(&b);
     return out;

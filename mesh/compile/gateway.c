@@ -804,7 +804,7 @@ static struct listener *gate_listener(struct compiler *b, const struct local_ser
     compile_who_is(&b->tmp, &s->labels, s->name, s->ns, &who);
     compile_listener_who(l, &who);
     gateway_policies_compile(gate->policies, &scope, l);
-    compile_extensions(b, s, l);
+    compile_modules_listener(b, s, l);
     fill_underscores(s, l);
     return l;
 }

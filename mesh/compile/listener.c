@@ -289,7 +289,7 @@ const char *compile_inbound_port(struct compiler *b, const struct inbound *in)
     compile_limits(b, in->service, l);
     compile_take_common_rules(l, compile_common_rules(b, in->service, l));
     compile_authorizers(b, in->service, l);
-    compile_extensions(b, in->service, l);
+    compile_modules_listener(b, in->service, l);
     if (l->protocol != APP_TCP)
         inbound_table(b, l, name, name, in->port);
     if (l->protocol != APP_HTTP) {

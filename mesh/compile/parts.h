@@ -139,9 +139,7 @@ struct compiler {
     bool has_auto_passthrough; /* one of them has such a server */
     struct object **limits;    /* RateLimits, oldest first */
     size_t limit_count;
-    /* TrafficExtensions and WasmPlugins, in the order in which requests pass them */
-    struct candidate *extensions;
-    size_t extension_count;
+    struct module_run *modules;     /* those that have something to compile */
     struct object **authorizations; /* AuthorizationPolicies, oldest first */
     size_t authorization_count;
     struct object **authentications; /* RequestAuthentications, oldest first */
@@ -503,14 +501,15 @@ void compile_tracing(struct compiler *b);
 
 void compile_limits(struct compiler *b, const struct local_service *s, struct listener *l);
 
-/* ---- extension.c: Lua and WebAssembly extensions ---- */
+/* ---- modules.c: the hooks of mesh/kinds/module.h ---- */
 
-void compile_find_extensions(struct compiler *b);
-/* Add the extensions for requests to a service or at a gateway. */
-void compile_extensions(struct compiler *b, const struct local_service *s, struct listener *l);
-/* Add the callers' extensions to all outbound listeners. */
-void compile_caller_extensions(struct compiler *b);
-void compile_drop_extensions(struct compiler *b);
+void compile_modules_begin(struct compiler *b);
+/* Pass them the listener of a service or gateway. */
+void compile_modules_listener(struct compiler *b, const struct local_service *s,
+                              struct listener *l);
+/* Pass them all outbound listeners. */
+void compile_modules_outbound(struct compiler *b);
+void compile_modules_end(struct compiler *b);
 
 /* ---- tokens.c: JWT authentication ---- */
 

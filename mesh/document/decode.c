@@ -459,7 +459,7 @@ static bool names_kind(struct str list, struct str kind)
 
 bool documents_skips_kind(struct str skip_kinds, const struct kind *k)
 {
-    return kind_is_gateway_api(k->id) &&
+    return k->is_translated &&
            (names_kind(skip_kinds, str_from(k->name)) || names_kind(skip_kinds, str_from(kind_word(k))));
 }
 

@@ -370,15 +370,19 @@ void json_schema_of_kind(struct json_writer *w, const struct kind *k,
     json_end(w);
 }
 
-/* Istio's Gateway takes every apiVersion but those of the other one, so that a wrong one is
- * reported. */
-static void write_gateway_versions(struct json_writer *w, const struct kind *k)
+/* Of two kinds with one word, the one that is named so takes every apiVersion but those of the
+ * other, so that a wrong one is reported. */
+static void write_distinct_versions(struct json_writer *w, const struct kind *k)
 {
+    const struct kind *other = kind_namesake(k);
+
+    if (!other)
+        return;
     json_object(w, "apiVersion");
-    if (k->id == KIND_GATEWAY)
+    if (!k->word)
         json_object(w, "not");
-    write_versions(w, kind_get(KIND_KUBERNETES_GATEWAY));
-    if (k->id == KIND_GATEWAY)
+    write_versions(w, k->word ? k : other);
+    if (!k->word)
         json_end(w);
     json_end(w);
 }
@@ -391,8 +395,8 @@ static void begin_case(const struct out *o, const struct kind *k) /* NULL: a Lis
     write_names(o, "required", (const char *const[]){"kind", NULL});
     json_object(o->w, "properties");
     write_constant(o, "kind", k ? kind_word(k) : "List");
-    if (k && (k->id == KIND_GATEWAY || k->id == KIND_KUBERNETES_GATEWAY))
-        write_gateway_versions(o->w, k);
+    if (k)
+        write_distinct_versions(o->w, k);
     json_end(o->w);
     json_end(o->w);
     json_object(o->w, "then");
@@ -410,7 +414,7 @@ static void write_any_document(struct json_writer *w)
     json_object(w, "kind");
     json_array(w, "enum");
     for (size_t i = 0; (k = kind_at(i)); i++) {
-        if (is_accepted(k->status) && k->id != KIND_KUBERNETES_GATEWAY)
+        if (is_accepted(k->status) && !k->word)
             json_cstr(w, NULL, k->name);
     }
     json_cstr(w, NULL, "List");

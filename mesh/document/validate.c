@@ -2,13 +2,13 @@
  */
 #include "mesh/document/validate.h"
 
-#include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/format/finding_codes.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway_responses.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/request_authentication.h"
@@ -97,13 +97,25 @@ static bool has_misread(const struct finding *x)
 
 #define LOCKED_ANNOTATION "weft/locked" /* see cmd/server/auth/confine.c */
 
-static const char *const annotations[] = {
-    SUPPRESS_ANNOTATION,        IGNORE_PATH_CASE_ANNOTATION, EXPORT_TO_ANNOTATION,
-    GATEWAY_SCOPE_ANNOTATION,   COMPRESSION_ANNOTATION,      COMPRESSION_TYPES_ANNOTATION,
-    ERROR_PAGE_TYPE_ANNOTATION, INTERCEPT_ERRORS_ANNOTATION, JWKS_AUTHORITIES_ANNOTATION,
-    "istio.io/dry-run",         CLUSTERS_ANNOTATION,         FIRST_ANNOTATION,
-    BACKGROUND_ANNOTATION,      VM_CONFIG_ANNOTATION,        PLUGIN_CONFIG_ANNOTATION,
-    EXPECTED_ANNOTATION,        BY_ADDRESS_ANNOTATION,       MONITORS_ANNOTATION};
+static const char *const annotations[] = {SUPPRESS_ANNOTATION,         IGNORE_PATH_CASE_ANNOTATION,
+                                          EXPORT_TO_ANNOTATION,        GATEWAY_SCOPE_ANNOTATION,
+                                          COMPRESSION_ANNOTATION,      COMPRESSION_TYPES_ANNOTATION,
+                                          ERROR_PAGE_TYPE_ANNOTATION,  INTERCEPT_ERRORS_ANNOTATION,
+                                          JWKS_AUTHORITIES_ANNOTATION, "istio.io/dry-run",
+                                          EXPECTED_ANNOTATION,         BY_ADDRESS_ANNOTATION,
+                                          MONITORS_ANNOTATION,         NULL};
+
+/* `known` ends with NULL, and may be NULL. */
+static void check_spelling(const struct check *c, const struct node *n, const char *const *known)
+{
+    for (; known && *known; known++) {
+        size_t distance = str_distance(n->key, str_from(*known), 2);
+
+        if (distance > 0 && distance <= 2)
+            WARN_AS(c, FIND_ANNOTATION, n, "the annotation %.*s has no effect", STR_ARG(n->key))
+                ->hint = arena_printf(c->f->arena, "did you mean %s?", *known);
+    }
+}
 
 static void check_expected(const struct check *c, const struct object *o, const struct node *n)
 {
@@ -179,15 +191,10 @@ static void check_annotations(const struct check *c, const struct object *o)
             check_expected(c, o, n);
         if (o->meta.kind->id != KIND_GATEWAY && gateway_is_response_annotation(n->key))
             WARN_AS(c, FIND_ANNOTATION, n, "the annotation %.*s has an effect only on a Gateway%s",
-                    STR_ARG(n->key),
-                    kind_is_gateway_api(o->meta.kind->id) ? " of networking.istio.io" : "");
-        for (size_t i = 0; i < COUNT(annotations); i++) {
-            size_t distance = str_distance(n->key, str_from(annotations[i]), 2);
-
-            if (distance > 0 && distance <= 2)
-                WARN_AS(c, FIND_ANNOTATION, n, "the annotation %.*s has no effect", STR_ARG(n->key))
-                    ->hint = arena_printf(c->f->arena, "did you mean %s?", annotations[i]);
-        }
+                    STR_ARG(n->key), o->meta.kind->is_translated ? " of networking.istio.io" : "");
+        check_spelling(c, n, annotations);
+        for (const struct document_module *const *m = document_modules; *m; m++)
+            check_spelling(c, n, (*m)->annotations);
     }
     for (const struct node *n = o->node ? node_first(o->node, "metadata.labels") : NULL; n;
          n = n->next)

@@ -53,3 +53,6 @@ enum match_result match_optional(const struct match_string *m, bool present, str
 bool match_host(struct str pattern, struct str host);
 /* Does every host that `inner` covers fall under `outer`? */
 bool match_host_covers(struct str outer, struct str inner);
+
+/* The characters that do not stand for themselves in a regular expression. */
+#define REGEX_SPECIAL "\\.+*?()|[]{}^$"

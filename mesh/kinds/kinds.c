@@ -4,10 +4,9 @@
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
-#include "cmd/modules/providers/documents/identity_provider.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/mesh_networks.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/proxy_config.h"
 #include "mesh/kinds/rate_limit.h"
@@ -17,53 +16,42 @@
 #include "mesh/kinds/sidecar.h"
 #include "mesh/kinds/telemetry.h"
 #include "mesh/kinds/virtual_service.h"
-#include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/kinds/workload_entry.h"
 #include "mesh/kinds/workload_group.h"
 
 #define NETWORKING                                                                                 \
-    "networking.istio.io",                                                                         \
+    .group = "networking.istio.io",                                                                \
     {                                                                                              \
         "v1", "v1beta1", "v1alpha3"                                                                \
     }
 #define SECURITY                                                                                   \
-    "security.istio.io",                                                                           \
+    .group = "security.istio.io",                                                                  \
     {                                                                                              \
         "v1", "v1beta1"                                                                            \
     }
 #define TELEMETRY                                                                                  \
-    "telemetry.istio.io",                                                                          \
+    .group = "telemetry.istio.io",                                                                 \
     {                                                                                              \
         "v1", "v1alpha1"                                                                           \
     }
-#define EXTENSIONS                                                                                 \
-    "extensions.istio.io",                                                                         \
-    {                                                                                              \
-        "v1alpha1"                                                                                 \
-    }
 #define PROXY_CONFIG                                                                               \
-    "networking.istio.io",                                                                         \
+    .group = "networking.istio.io",                                                                \
     {                                                                                              \
         "v1beta1"                                                                                  \
     }
 #define MESH                                                                                       \
-    "mesh.istio.io",                                                                               \
+    .group = "mesh.istio.io",                                                                      \
     {                                                                                              \
         "v1alpha1"                                                                                 \
     }
-#define GATEWAY_API                                                                                \
-    GWAPI_GROUP,                                                                                   \
-    {                                                                                              \
-        "v1", "v1beta1", "v1alpha3", "v1alpha2"                                                    \
-    }
 /* Kinds of our own. */
 #define WEFT                                                                                       \
-    "weft",                                                                                        \
+    .group = "weft",                                                                               \
     {                                                                                              \
         "v1"                                                                                       \
     }
 #define CORE                                                                                       \
-    "",                                                                                            \
+    .group = "",                                                                                   \
     {                                                                                              \
         "v1"                                                                                       \
     }
@@ -111,12 +99,6 @@ static const struct kind kinds[KIND_COUNT] = {
     [KIND_PROXY_CONFIG] = {KIND_PROXY_CONFIG, "ProxyConfig", "proxyconfig", "proxyconfigs", {NULL}, PROXY_CONFIG, true, &proxy_config_schema, FIELD_BUILT,
         proxy_config_validate,
         "Settings of the proxies of workloads."},
-    [KIND_WASM_PLUGIN] = {KIND_WASM_PLUGIN, "WasmPlugin", "wasmplugin", "wasmplugins", {NULL}, EXTENSIONS, true, &wasm_plugin_schema, FIELD_BUILT,
-        wasm_plugin_validate,
-        "A WebAssembly filter on the way of requests."},
-    [KIND_TRAFFIC_EXTENSION] = {KIND_TRAFFIC_EXTENSION, "TrafficExtension", "trafficextension", "trafficextensions", {NULL}, EXTENSIONS, true, &traffic_extension_schema, FIELD_BUILT,
-        traffic_extension_validate,
-        "A WebAssembly or Lua filter on the way of requests."},
     [KIND_MESH_CONFIG] = {KIND_MESH_CONFIG, "MeshConfig", "meshconfig", "meshconfigs", {NULL}, MESH, true, &mesh_config_schema, FIELD_BUILT,
         mesh_config_validate,
         "Settings of the whole mesh; one document, named default, in the root namespace."},
@@ -129,51 +111,46 @@ static const struct kind kinds[KIND_COUNT] = {
     [KIND_RATE_LIMIT] = {KIND_RATE_LIMIT, "RateLimit", "ratelimit", "ratelimits", {"rl"}, WEFT, true, &rate_limit_schema, FIELD_BUILT,
         rate_limit_validate,
         "How many requests a workload takes, in all, for a route or from each client."},
-    [KIND_IDENTITY_PROVIDER] = {KIND_IDENTITY_PROVIDER, "IdentityProvider", "identityprovider", "identityproviders", {"idp"}, WEFT, true, &identity_provider_schema, FIELD_BUILT,
-        identity_provider_validate,
-        "An issuer of tokens by which machines join and operators log in; in the root namespace."},
     [KIND_NAMESPACE] = {KIND_NAMESPACE, "Namespace", "namespace", "namespaces", {"ns"}, CORE, false, NULL, FIELD_BUILT,
         NULL,
         "A namespace; it exists whether or not there is a document."},
     [KIND_SERVICE_ACCOUNT] = {KIND_SERVICE_ACCOUNT, "ServiceAccount", "serviceaccount", "serviceaccounts", {"sa"}, CORE, true, NULL, FIELD_BUILT,
         NULL,
         "An account: the last part of an identity."},
-    [KIND_KUBERNETES_GATEWAY] = {KIND_KUBERNETES_GATEWAY, "KubernetesGateway", "kubernetesgateway", "kubernetesgateways", {"gtw"}, GATEWAY_API, true, &gwapi_gateway_schema, FIELD_BUILT,
-        gwapi_gateway_validate,
-        "The Gateway of the Kubernetes Gateway API: ports of gateways, and the routes that may attach."},
-    [KIND_HTTP_ROUTE] = {KIND_HTTP_ROUTE, "HTTPRoute", "httproute", "httproutes", {NULL}, GATEWAY_API, true, &gwapi_http_route_schema, FIELD_BUILT,
-        gwapi_route_validate,
-        "Rules that send HTTP requests for a Gateway or a service to backends."},
-    [KIND_GRPC_ROUTE] = {KIND_GRPC_ROUTE, "GRPCRoute", "grpcroute", "grpcroutes", {NULL}, GATEWAY_API, true, &gwapi_grpc_route_schema, FIELD_BUILT,
-        gwapi_route_validate,
-        "Rules that send gRPC calls for a Gateway or a service to backends."},
-    [KIND_TLS_ROUTE] = {KIND_TLS_ROUTE, "TLSRoute", "tlsroute", "tlsroutes", {NULL}, GATEWAY_API, true, &gwapi_tls_route_schema, FIELD_BUILT,
-        gwapi_route_validate,
-        "Sends TLS connections to backends by their server name."},
-    [KIND_TCP_ROUTE] = {KIND_TCP_ROUTE, "TCPRoute", "tcproute", "tcproutes", {NULL}, GATEWAY_API, true, &gwapi_tcp_route_schema, FIELD_BUILT,
-        gwapi_route_validate,
-        "Sends the connections of a port to backends."},
-    [KIND_REFERENCE_GRANT] = {KIND_REFERENCE_GRANT, "ReferenceGrant", "referencegrant", "referencegrants", {"refgrant"}, GATEWAY_API, true, &gwapi_grant_schema, FIELD_BUILT,
-        gwapi_grant_validate,
-        "Lends services of this namespace to the routes of others, and certificates to their Gateways."},
-    [KIND_BACKEND_TLS_POLICY] = {KIND_BACKEND_TLS_POLICY, "BackendTLSPolicy", "backendtlspolicy", "backendtlspolicies", {"btlspolicy"}, GATEWAY_API, true, &gwapi_tls_policy_schema, FIELD_BUILT,
-        gwapi_tls_policy_validate,
-        "Makes Gateways call a backend with TLS, and says how they verify it."},
-    [KIND_GATEWAY_CLASS] = {KIND_GATEWAY_CLASS, "GatewayClass", "gatewayclass", "gatewayclasses", {"gc"}, GATEWAY_API, false, &gwapi_class_schema, FIELD_BUILT,
-        gwapi_class_validate,
-        "A class of Gateways; they are served whether or not there is a document."},
 };
 
 /* clang-format on */
 
 const struct kind *kind_get(enum kind_id id)
 {
-    return &kinds[id];
+    if (kinds[id].name)
+        return &kinds[id];
+    for (const struct document_module *const *m = document_modules; *m; m++) {
+        for (size_t i = 0; i < (*m)->kind_count; i++) {
+            if ((*m)->kinds[i].id == id)
+                return &(*m)->kinds[i];
+        }
+    }
+    return NULL;
+}
+
+/* Return the kind after `k`, or with NULL the first. NULL at the end. */
+static const struct kind *next_kind(const struct kind *k)
+{
+    const struct kind *next = NULL;
+
+    for (enum kind_id id = k ? k->id + 1 : 0; id < KIND_COUNT && !next; id++)
+        next = kind_get(id);
+    return next;
 }
 
 const struct kind *kind_at(size_t i)
 {
-    return i < COUNT(kinds) ? &kinds[i] : NULL;
+    const struct kind *k = next_kind(NULL);
+
+    for (; k && i > 0; i--)
+        k = next_kind(k);
+    return k;
 }
 
 struct str kind_api_version(const struct kind *k, struct arena *a)
@@ -184,17 +161,23 @@ struct str kind_api_version(const struct kind *k, struct arena *a)
 
 const struct kind *kind_find(struct str name)
 {
-    for (size_t i = 0; i < COUNT(kinds); i++) {
-        if (str_eq(str_from(kinds[i].name), name))
-            return &kinds[i];
+    for (const struct kind *k = next_kind(NULL); k; k = next_kind(k)) {
+        if (str_eq(str_from(k->name), name))
+            return k;
     }
     return NULL;
 }
 
 const struct kind *kind_find_in(struct str api_version, struct str word)
 {
-    if (str_eq(word, STR("Gateway")) && str_starts(api_version, STR(GWAPI_GROUP "/")))
-        return &kinds[KIND_KUBERNETES_GATEWAY];
+    struct str group;
+
+    if (!str_cut(&api_version, '/', &group))
+        return kind_find(word);
+    for (const struct kind *k = next_kind(NULL); k; k = next_kind(k)) {
+        if (k->word && str_eq(str_from(k->word), word) && str_eq(str_from(k->group), group))
+            return k;
+    }
     return kind_find(word);
 }
 
@@ -205,7 +188,16 @@ const struct kind *kind_of_document(const struct node *root)
 
 const char *kind_word(const struct kind *k)
 {
-    return k->id == KIND_KUBERNETES_GATEWAY ? "Gateway" : k->name;
+    return k->word ? k->word : k->name;
+}
+
+const struct kind *kind_namesake(const struct kind *k)
+{
+    const struct kind *other = next_kind(NULL);
+
+    while (other && (other == k || !str_eq(str_from(kind_word(other)), str_from(kind_word(k)))))
+        other = next_kind(other);
+    return other;
 }
 
 static bool is_called(const struct kind *k, struct str name)
@@ -219,9 +211,9 @@ static bool is_called(const struct kind *k, struct str name)
 
 const struct kind *kind_find_any(struct str name)
 {
-    for (size_t i = 0; i < COUNT(kinds); i++) {
-        if (is_called(&kinds[i], name))
-            return &kinds[i];
+    for (const struct kind *k = next_kind(NULL); k; k = next_kind(k)) {
+        if (is_called(k, name))
+            return k;
     }
     return NULL;
 }
@@ -239,12 +231,12 @@ const struct kind *kind_closest(struct str name)
     const struct kind *best = NULL;
     size_t closest = 4;
 
-    for (size_t i = 0; i < COUNT(kinds); i++) {
-        size_t distance = distance_to(&kinds[i], name);
+    for (const struct kind *k = next_kind(NULL); k; k = next_kind(k)) {
+        size_t distance = distance_to(k, name);
 
         if (distance < closest) {
             closest = distance;
-            best = &kinds[i];
+            best = k;
         }
     }
     return best;

@@ -1,12 +1,16 @@
 /* The kinds of documents: their names, API groups, and schema tables.
  *
  * Flow:      decode finds the kind by apiVersion and kind and fills its struct through `spec`;
- *            encode goes back; the command line finds kinds by any of their names.
+ *            encode goes back; the command line finds kinds by any of their names. Each kind has
+ *            its number here, but the row of an optional one is in its module (module.h).
  * Threads:   constant.
  */
 #pragma once
 
 #include "mesh/kinds/common.h"
+
+struct filter_hooks;
+struct route_hooks;
 
 enum kind_id {
     KIND_GATEWAY,
@@ -31,22 +35,16 @@ enum kind_id {
     KIND_IDENTITY_PROVIDER,
     KIND_NAMESPACE,
     KIND_SERVICE_ACCOUNT,
-    /* The Kubernetes Gateway API: gateway_api.h */
-    KIND_KUBERNETES_GATEWAY, /* struct gwapi_gateway */
-    KIND_HTTP_ROUTE,         /* these four: struct gwapi_route */
+    KIND_KUBERNETES_GATEWAY,
+    KIND_HTTP_ROUTE,
     KIND_GRPC_ROUTE,
     KIND_TLS_ROUTE,
     KIND_TCP_ROUTE,
-    KIND_REFERENCE_GRANT,    /* struct gwapi_grant */
-    KIND_BACKEND_TLS_POLICY, /* struct gwapi_tls_policy */
-    KIND_GATEWAY_CLASS,      /* struct gwapi_class */
+    KIND_REFERENCE_GRANT,
+    KIND_BACKEND_TLS_POLICY,
+    KIND_GATEWAY_CLASS,
     KIND_COUNT,
 };
-
-static inline bool kind_is_gateway_api(enum kind_id id)
-{
-    return id >= KIND_KUBERNETES_GATEWAY && id <= KIND_GATEWAY_CLASS;
-}
 
 static inline bool kind_is_route(enum kind_id id)
 {
@@ -67,19 +65,26 @@ struct kind {
     /* Rules of one document that no single field can tell; NULL: none. */
     void (*validate)(const struct check *c, const void *spec);
     const char *meaning; /* one sentence */
+    /* The rest is for the kinds of modules. */
+    const char *word;   /* what follows `kind:`, if that is the name of another kind; else NULL */
+    bool is_translated; /* agents get what is derived from it (mesh/document/derivation.h) */
+    bool is_for_server; /* it has no effect on agents */
+    const struct filter_hooks *filter; /* NULL: it is no filter */
+    const struct route_hooks *route;   /* exactly if kind_is_route() */
 };
 
-const struct kind *kind_get(enum kind_id id);
+const struct kind *kind_get(enum kind_id id); /* NULL if the program lacks its module */
 const struct kind *kind_find(struct str name); /* exactly "VirtualService"; NULL if none */
 const struct kind *
 kind_find_any(struct str name);       /* kind, singular, plural or short, any case; NULL if none */
 const struct kind *kind_at(size_t i); /* NULL past the end */
 
-/* Two kinds are written `kind: Gateway`. That of the Kubernetes Gateway API has the name
- * KubernetesGateway everywhere else, so the kind of a document is found with its apiVersion. */
+/* Two kinds may be written alike, as `kind: Gateway`. One of them has another name everywhere else,
+ * so the kind of a document is found with its apiVersion. */
 const struct kind *kind_find_in(struct str api_version, struct str word);
 const struct kind *kind_of_document(const struct node *root); /* NULL if none */
 const char *kind_word(const struct kind *k);                  /* what follows `kind:` */
+const struct kind *kind_namesake(const struct kind *k);       /* the other of the two, or NULL */
 
 /* What was probably meant by an unknown name; NULL if nothing is near. */
 const struct kind *kind_closest(struct str name);

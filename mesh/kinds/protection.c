@@ -1,10 +1,10 @@
 #include "mesh/kinds/protection.h"
 
-#include "cmd/modules/extensions/common/script.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/sidecar.h"
 
@@ -40,60 +40,6 @@ static bool has_tls(const struct traffic_policy *p, bool (*is_wanted)(const stru
 bool protection_policy_encrypts(const struct traffic_policy *p)
 {
     return has_tls(p, protection_originates_tls);
-}
-
-static bool is_access_phase(enum plugin_phase phase)
-{
-    return phase == PHASE_AUTHN || phase == PHASE_AUTHZ;
-}
-
-bool protection_script_refuses(const struct lua_code *lua, enum plugin_phase phase)
-{
-    return is_access_phase(phase) || str_contains(lua->code, "respond");
-}
-
-/* What a module does is not known, so it counts unless its document says otherwise. */
-static bool module_may_refuse(const struct object *o, const struct wasm_module *m,
-                              enum plugin_phase phase)
-{
-    return is_access_phase(phase) ||
-           (m && phase != PHASE_STATS && m->fail != FAIL_STRATEGY_OPEN &&
-            !extension_annotation_is_true(&o->meta, BACKGROUND_ANNOTATION));
-}
-
-static bool extension_may_refuse(const struct object *o)
-{
-    const struct traffic_extension *t = o->spec;
-    const struct wasm_plugin *p = o->spec;
-
-    if (o->meta.kind->id == KIND_WASM_PLUGIN)
-        return module_may_refuse(o, &p->module, p->phase);
-    return t->lua ? protection_script_refuses(t->lua, t->phase)
-                  : module_may_refuse(o, t->wasm, t->phase);
-}
-
-static bool script_fails_open(struct str code)
-{
-    struct err ignored; /* a script that does not load refuses */
-    struct script *s =
-        str_contains(code, SCRIPT_FAIL_STRATEGY) ? script_new(code, NULL, NULL, &ignored) : NULL;
-    const bool does = s && !script_fails_closed(s);
-
-    script_free(s);
-    return does;
-}
-
-bool protection_extension_guards(const struct object *o)
-{
-    const struct traffic_extension *t = o->spec;
-    const struct wasm_plugin *p = o->spec;
-
-    if (!extension_may_refuse(o))
-        return false;
-    if (o->meta.kind->id == KIND_WASM_PLUGIN)
-        return p->module.fail != FAIL_STRATEGY_OPEN;
-    return t->lua ? !script_fails_open(t->lua->code)
-                  : t->wasm && t->wasm->fail != FAIL_STRATEGY_OPEN;
 }
 
 static bool has_strict(const struct peer_authentication *p)
@@ -158,8 +104,8 @@ bool protection_is_in(const struct object *o)
                !authorization_is_dry_run(o);
     if (kind == KIND_PEER_AUTHENTICATION)
         return has_strict(o->spec);
-    if (kind == KIND_WASM_PLUGIN || kind == KIND_TRAFFIC_EXTENSION)
-        return extension_may_refuse(o);
+    if (o->meta.kind->filter)
+        return o->meta.kind->filter->may_refuse(o);
     if (kind == KIND_VIRTUAL_SERVICE)
         return has_refusal(o->spec);
     if (kind == KIND_DESTINATION_RULE)

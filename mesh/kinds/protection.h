@@ -5,16 +5,12 @@
  */
 #pragma once
 
-#include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/kinds/virtual_service.h"
 
 struct gateway_server;
 
 /* Does the document refuse, limit or encrypt some calls? */
 bool protection_is_in(const struct object *o);
-/* May the WasmPlugin or TrafficExtension refuse calls, and is it without FAIL_OPEN? This may load
- * its script. */
-bool protection_extension_guards(const struct object *o);
 /* Is the node a value that selects calls to be refused or limited? */
 bool protection_depends_on(const struct object *o, const struct node *value);
 
@@ -24,4 +20,3 @@ bool protection_rule_refuses(const struct http_rule *r);
 bool protection_originates_tls(const struct client_tls *t);      /* NULL: no */
 bool protection_policy_encrypts(const struct traffic_policy *p); /* NULL: no */
 bool protection_demands_certificates(const struct gateway_server *s);
-bool protection_script_refuses(const struct lua_code *lua, enum plugin_phase phase);

@@ -26,6 +26,8 @@ struct health_check;
 #define DEFAULT_CALLER_LABEL "weft/default-caller"
 /* Set while a service changes its account: callers accept the identity of this one too. */
 #define FORMER_ACCOUNT_LABEL "weft/former-account"
+/* Each gateway has this label. By default its value is the gateway's name; targetRefs match it. */
+#define GATEWAY_NAME_LABEL "gateway.networking.k8s.io/gateway-name"
 
 /* Of a Service, a ServiceEntry or a registration: the name of the cookie, or of the header, that
  * keeps a client with its endpoint. */

@@ -326,7 +326,7 @@ static bool needs_rebuild(const struct catalog *c, const struct object *o)
     if (kind == KIND_GATEWAY)
         return joins_networks(o->spec);
     return !change_set_is_rule(o) && !defines_services(o) && kind != KIND_SIDECAR &&
-           kind != KIND_IDENTITY_PROVIDER;
+           !o->meta.kind->is_for_server;
 }
 
 /* Hosts get the Services and ServiceEntries that offer their workloads. */

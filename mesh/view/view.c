@@ -1,8 +1,6 @@
 /* Select what one agent may see of the mesh. Every name that is looked up is recorded
  * (change_set.h).
  */
-#include "cmd/modules/extensions/documents/wasm.h"
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/selectors.h"
@@ -13,6 +11,7 @@
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/site.h"
@@ -355,14 +354,13 @@ static bool is_for_own(const struct view_builder *x, const struct object *o,
     return wanted;
 }
 
-/* Telemetry, ProxyConfig and extensions also apply to calls that come from no service. */
+/* Telemetry, ProxyConfig and filters also apply to calls that come from no service. */
 static bool is_for_callers(const struct view_builder *x, const struct object *o,
                            const struct policy_target *target)
 {
     enum kind_id kind = o->meta.kind->id;
 
-    return (kind == KIND_TELEMETRY || kind == KIND_PROXY_CONFIG || kind == KIND_TRAFFIC_EXTENSION ||
-            kind == KIND_WASM_PLUGIN) &&
+    return (kind == KIND_TELEMETRY || kind == KIND_PROXY_CONFIG || o->meta.kind->filter) &&
            !policy_target_at(target, 0) && target->selector.labels.count == 0 &&
            (str_eq(o->meta.ns, x->all->root_namespace) || view_is_own_namespace(x, o->meta.ns));
 }
@@ -370,15 +368,10 @@ static bool is_for_callers(const struct view_builder *x, const struct object *o,
 struct str view_policy_credential(const struct object *o)
 {
     const struct authorization_policy *p = o->spec;
-    const struct wasm_module *m = NULL;
 
     if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->provider)
         return p->provider->credential_name;
-    if (o->meta.kind->id == KIND_WASM_PLUGIN)
-        m = &((const struct wasm_plugin *)o->spec)->module;
-    if (o->meta.kind->id == KIND_TRAFFIC_EXTENSION)
-        m = ((const struct traffic_extension *)o->spec)->wasm;
-    return m ? m->secret : STR_NONE;
+    return o->meta.kind->filter ? o->meta.kind->filter->credential(o) : STR_NONE;
 }
 
 static void use_providers(struct map *used, const struct provider_ref *refs, size_t count)
@@ -539,7 +532,7 @@ static void put_policies(struct view_builder *x)
         const struct local_service *s = &x->v->services[i];
 
         put_attached(x, s->ns,
-                     s->is_gateway ? labels_get(&s->labels, STR(GWAPI_GATEWAY_LABEL)) : s->name);
+                     s->is_gateway ? labels_get(&s->labels, STR(GATEWAY_NAME_LABEL)) : s->name);
         if (s->port == 0)
             put_guards(x, s);
         for (size_t k = 0; k < s->labels.count; k++) {

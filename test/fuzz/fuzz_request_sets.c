@@ -6,7 +6,7 @@
  * path, it does not match that path. Parts of the expression serve as paths too. */
 #include "test/fuzz/fuzz.h"
 
-#include "cmd/modules/gateway_api/derive/request_sets.h"
+#include "mesh/analysis/request_sets.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/virtual_service.h"
 

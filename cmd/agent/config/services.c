@@ -33,7 +33,7 @@
 #include "cmd/agent/config/shared_ports.h"
 #include "mesh/base/limits.h"
 #include "mesh/document/settings.h"
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
+#include "mesh/kinds/common.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/locality.h"
@@ -494,8 +494,8 @@ static void read_service(struct reading *r, const struct settings_section *at)
         add_label(r, &s.labels, STR("version"), w->version);
     if (labels_get(&s.labels, STR("app")).n == 0)
         add_label(r, &s.labels, STR("app"), s.name);
-    if (at->type->schema == &gateway_schema && !labels_have_key(&s.labels, STR(GWAPI_GATEWAY_LABEL)))
-        add_label(r, &s.labels, STR(GWAPI_GATEWAY_LABEL), s.name);
+    if (at->type->schema == &gateway_schema && !labels_have_key(&s.labels, STR(GATEWAY_NAME_LABEL)))
+        add_label(r, &s.labels, STR(GATEWAY_NAME_LABEL), s.name);
     if (w->relay)
         add_label(r, &s.labels, STR(RELAY_LABEL), STR("true"));
     if (is_caller)

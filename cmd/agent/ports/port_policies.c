@@ -1,9 +1,9 @@
 #include "cmd/agent/ports/port_policies.h"
 
-#include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/catalog/selectors.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/schema/container_port.h"
@@ -13,59 +13,18 @@
 
 /* ---- documents ---- */
 
-/* What the two kinds of extensions share. */
-struct extension_use {
-    const struct traffic_selector *match;
-    size_t match_count;
-    const struct wasm_module *module; /* NULL: it is a script */
-};
-
-static bool is_extension(const struct object *o)
-{
-    return o->meta.kind->id == KIND_WASM_PLUGIN || o->meta.kind->id == KIND_TRAFFIC_EXTENSION;
-}
-
-static struct extension_use use_of(const struct object *o)
-{
-    const struct traffic_extension *e = o->spec;
-    const struct wasm_plugin *p = o->spec;
-
-    if (o->meta.kind->id == KIND_WASM_PLUGIN)
-        return (struct extension_use){p->match, p->match_count, &p->module};
-    return (struct extension_use){e->match, e->match_count, e->wasm};
-}
-
 /* Does the document restrict the callers of some instance? */
 static bool restricts(const struct object *o)
 {
-    return is_extension(o) ? protection_extension_guards(o)
-                           : selectors_may_restrict(o) && protection_is_in(o);
+    return o->meta.kind->filter ? o->meta.kind->filter->guards(o)
+                                : selectors_may_restrict(o) && protection_is_in(o);
 }
 
 static bool needs_http(const struct object *o)
 {
-    const struct wasm_module *module = is_extension(o) ? use_of(o).module : NULL;
-
-    if (is_extension(o))
-        return !module || module->type != PLUGIN_NETWORK;
+    if (o->meta.kind->filter)
+        return o->meta.kind->filter->needs_http(o);
     return o->meta.kind->id == KIND_REQUEST_AUTHENTICATION || o->meta.kind->id == KIND_RATE_LIMIT;
-}
-
-/* Does the extension run for calls that arrive at this port? */
-static bool runs_at(const struct object *o, uint16_t port)
-{
-    const struct extension_use use = use_of(o);
-    bool does = use.match_count == 0;
-
-    for (size_t i = 0; i < use.match_count; i++) {
-        const struct traffic_selector *m = &use.match[i];
-        bool has_port = m->ports_count == 0;
-
-        for (size_t k = 0; k < m->ports_count; k++)
-            has_port |= m->ports[k].number == port;
-        does |= has_port && m->mode != PLUGIN_CLIENT;
-    }
-    return does;
 }
 
 static unsigned count_port(const struct str *ports, size_t count, uint16_t port)
@@ -115,8 +74,9 @@ static bool misses_port(const struct object *o, const struct local_service *s, u
 {
     const uint16_t named = container_port_named(&s->labels, s->port);
 
-    if (is_extension(o))
-        return runs_at(o, other) && !runs_at(o, named) && restricts(o);
+    if (o->meta.kind->filter)
+        return o->meta.kind->filter->runs_at(o, other) &&
+               !o->meta.kind->filter->runs_at(o, named) && restricts(o);
     return o->meta.kind->id == KIND_AUTHORIZATION_POLICY && selectors_is_access_policy(o) &&
            count_refusals(o->spec, other) >
                MAX(count_refusals(o->spec, s->port), count_refusals(o->spec, named));
@@ -135,7 +95,7 @@ const struct object *port_policies_find_missed(const struct catalog *c,
     for (size_t i = 0; i < c->object_count; i++) {
         const struct object *o = c->objects[i];
 
-        if ((is_extension(o) || o->meta.kind->id == KIND_AUTHORIZATION_POLICY) &&
+        if ((o->meta.kind->filter || o->meta.kind->id == KIND_AUTHORIZATION_POLICY) &&
             catalog_is_for(c, o->meta.ns, catalog_policy_target(o), s) && misses_port(o, s, other))
             return o;
     }
@@ -149,8 +109,8 @@ static enum restriction_kind kind_of(const struct object *o, uint16_t port)
 {
     const struct authorization_policy *p = o->spec;
 
-    if (is_extension(o))
-        return runs_at(o, port) ? RESTRICTION_EXTENSION : RESTRICTION_KINDS;
+    if (o->meta.kind->filter)
+        return o->meta.kind->filter->runs_at(o, port) ? RESTRICTION_EXTENSION : RESTRICTION_KINDS;
     if (o->meta.kind->id == KIND_REQUEST_AUTHENTICATION)
         return RESTRICTION_TOKENS;
     if (o->meta.kind->id == KIND_RATE_LIMIT)

@@ -1,10 +1,10 @@
 #include "cmd/host/install/upgrade_documents.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/map.h"
 #include "mesh/document/decode.h"
+#include "mesh/document/derivation.h"
 #include "mesh/kinds/kinds.h"
 
 /* The mesh as the API describes it. */

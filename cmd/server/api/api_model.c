@@ -5,13 +5,13 @@
 #include "cmd/server/api/call/api_select.h"
 #include "cmd/server/api/dispatch/api_slices.h"
 #include "cmd/server/api/dispatch/peer_query.h"
-#include "cmd/modules/gateway_api/server/document_status.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
-#include "cmd/modules/gateway_api/derive/verdicts.h"
 #include "mesh/base/text.h"
+#include "mesh/document/derivation.h"
 #include "mesh/format/diff.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
@@ -117,7 +117,7 @@ bool api_shows_gateways(const struct api_call *c)
     if (k)
         return k->id == KIND_KUBERNETES_GATEWAY;
     return str_eq_nocase(name, STR("all")) &&
-           derivation_source_at(publish_derivation(c->server->publish), 0);
+           publish_derivation(c->server->publish)->original_count > 0;
 }
 
 /* Its messages quote the document, which the editors of other namespaces may not read. */
@@ -126,10 +126,14 @@ static void add_status(struct api_call *c, struct arena *a, struct str kind, str
     const struct object_meta m = {.kind = kind_find(kind),
                                   .ns = node_text(root, "metadata.namespace"),
                                   .name = node_text(root, "metadata.name")};
-    struct node *status = m.kind && namespace_list_allows(c->caller.namespaces, m.ns)
-                              ? document_status(c->api, peer_query_hosts(c->peer_query), &m, a)
-                              : NULL;
+    struct node *status = NULL;
 
+    if (!m.kind || !namespace_list_allows(c->caller.namespaces, m.ns))
+        return;
+    for (const struct server_module *const *each = server_modules; *each && !status; each++) {
+        if ((*each)->document_status)
+            status = (*each)->document_status(c->api, peer_query_hosts(c->peer_query), &m, a);
+    }
     if (status)
         node_set(root, STR("status"), status);
 }

@@ -109,7 +109,7 @@ static void end_mapping(struct json_writer *w)
 /* The schema that `kind: NAME` selects; NULL if no document has that line. */
 static const char *selected_schema(const struct kind *k)
 {
-    if (k->status != FIELD_BUILT || k->id == KIND_KUBERNETES_GATEWAY)
+    if (k->status != FIELD_BUILT || k->word)
         return NULL;
     return k->id == KIND_GATEWAY ? ANY_GATEWAY : k->name;
 }
@@ -145,17 +145,17 @@ static void map_versions(struct json_writer *w, const struct kind *k, struct are
 
 static void write_any_gateway(struct json_writer *w, struct arena *a)
 {
-    const struct kind *gateways[] = {kind_get(KIND_GATEWAY), kind_get(KIND_KUBERNETES_GATEWAY)};
+    const struct kind *gateways[] = {kind_get(KIND_GATEWAY), kind_namesake(kind_get(KIND_GATEWAY))};
 
     json_object(w, ANY_GATEWAY);
     json_cstr(w, "description", "The Gateway of Istio, or that of the Kubernetes Gateway API.");
     json_cstr(w, "type", "object");
     json_array(w, "oneOf");
-    for (size_t i = 0; i < COUNT(gateways); i++)
+    for (size_t i = 0; i < COUNT(gateways) && gateways[i]; i++)
         write_choice(w, gateways[i]->name);
     json_end(w);
     begin_mapping(w, "apiVersion");
-    for (size_t i = 0; i < COUNT(gateways); i++)
+    for (size_t i = 0; i < COUNT(gateways) && gateways[i]; i++)
         map_versions(w, gateways[i], a);
     end_mapping(w);
     json_end(w);

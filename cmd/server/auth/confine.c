@@ -7,8 +7,8 @@
  * editor's own services. */
 #include "cmd/server/auth/confine.h"
 
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "cmd/server/auth/confine_parts.h"
+#include "cmd/server/state/module.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/host_grants.h"
@@ -491,7 +491,7 @@ static void check_port(const struct confine_review *r, const struct labels *sele
     }
 }
 
-static void check_gateway_hosts(const struct confine_review *r, const struct labels *selector)
+void review_check_gateway_hosts(const struct confine_review *r, const struct labels *selector)
 {
     struct editor *e = r->editor;
 
@@ -512,7 +512,7 @@ static void check_gateway(const struct confine_review *r)
         review_refuse(r, STR("the selector"),
                       "applies to the gateways of all namespaces, unless the document has the "
                       "annotation " GATEWAY_SCOPE_ANNOTATION ": " GATEWAY_SCOPE_NAMESPACE);
-    check_gateway_hosts(r, &((const struct gateway *)r->object->spec)->selector);
+    review_check_gateway_hosts(r, &((const struct gateway *)r->object->spec)->selector);
 }
 
 static void check_service(const struct confine_review *r)
@@ -610,35 +610,32 @@ static void check_workload_group(const struct confine_review *r)
 
 /* ---- documents ---- */
 
-/* There is no default, so that a new kind needs a decision. */
+static bool modules_allow(struct confine_review *r, bool is_deleted)
+{
+    bool is_allowed = false;
+
+    for (const struct server_module *const *m = server_modules; *m; m++)
+        is_allowed |= (*m)->may_edit && (*m)->may_edit(r, is_deleted);
+    return is_allowed;
+}
+
+static void check_private(struct confine_review *r)
+{
+    r->is_private = true;
+    require_selector(r);
+}
+
+/* A kind for which nobody has decided is refused. */
 static void check_document(struct confine_review *r)
 {
+    const bool is_allowed_by_module = modules_allow(r, false);
+
     switch (r->object->meta.kind->id) {
     case KIND_GATEWAY:
         check_gateway(r);
         break;
     case KIND_VIRTUAL_SERVICE:
         check_virtual_service(r);
-        break;
-    case KIND_KUBERNETES_GATEWAY:
-        check_gateway_hosts(
-            r,
-            &(struct labels){&(struct label){STR(GWAPI_GATEWAY_LABEL), r->object->meta.name}, 1});
-        break;
-    case KIND_HTTP_ROUTE:
-    case KIND_GRPC_ROUTE:
-    case KIND_TLS_ROUTE:
-    case KIND_TCP_ROUTE:
-        review_check_route(r);
-        break;
-    case KIND_BACKEND_TLS_POLICY:
-        review_check_backend_policy(r);
-        break;
-    case KIND_CREDENTIAL:
-        review_check_certificate(r);
-        break;
-    case KIND_NAMESPACE:
-        review_check_namespace(r, false);
         break;
     case KIND_DESTINATION_RULE:
         r->is_private = has_members(r, "workloadSelector.matchLabels") || is_exported_within(r);
@@ -655,10 +652,7 @@ static void check_document(struct confine_review *r)
         break;
     case KIND_SIDECAR:
     case KIND_TELEMETRY:
-    case KIND_WASM_PLUGIN:
-    case KIND_TRAFFIC_EXTENSION:
-        r->is_private = true;
-        require_selector(r);
+        check_private(r);
         break;
     case KIND_WORKLOAD_ENTRY:
         check_endpoint(r, r->object->spec);
@@ -672,17 +666,17 @@ static void check_document(struct confine_review *r)
         break;
     case KIND_AUTHORIZATION_POLICY: /* these two apply only to the namespace's workloads */
     case KIND_RATE_LIMIT:
-    case KIND_REFERENCE_GRANT: /* it gives away only what is the namespace's */
+    case KIND_CREDENTIAL: /* these two concern others only by the documents of modules */
+    case KIND_NAMESPACE:
     case KIND_SERVICE_ACCOUNT: /* it has no effect */
         break;
-    case KIND_MESH_CONFIG:
-    case KIND_MESH_NETWORKS:
-    case KIND_IDENTITY_PROVIDER:
-    case KIND_PROXY_CONFIG:
-    case KIND_GATEWAY_CLASS:
-    case KIND_COUNT:
-        review_refuse(r, STR("this kind"), "configures the mesh or its agents");
-        return;
+    default:
+        if (r->object->meta.kind->filter) {
+            check_private(r);
+        } else if (!is_allowed_by_module) {
+            review_refuse(r, STR("this kind"), "configures the mesh or its agents");
+            return;
+        }
     }
     if (r->object->spec)
         review_check_message(r, r->object->meta.kind->spec, r->spec, STR("spec"));
@@ -731,8 +725,8 @@ static void check_object(struct editor *e, const struct object *o, bool is_delet
         r.floor = validate_index_floor(e->limits->stored,
                                        str_from(e->limits->server->settings.root_namespace), ns);
         check_document(&r);
-    } else if (o->meta.kind->id == KIND_NAMESPACE) {
-        review_check_namespace(&r, true);
+    } else {
+        (void)modules_allow(&r, true); /* a document of any kind may be deleted */
     }
 }
 

@@ -2,8 +2,8 @@
  * the editor's and checks single fields. */
 #pragma once
 
-#include "cmd/modules/gateway_api/derive/sharing.h"
 #include "cmd/server/auth/confine.h"
+#include "mesh/analysis/request_sets.h"
 #include "mesh/base/multimap.h"
 #include "mesh/catalog/root_trust.h"
 
@@ -55,17 +55,11 @@ void editor_init(struct editor *e, const struct confinement *limits);
 void editor_done(struct editor *e); /* also of one that is all zero */
 /* Check only the hosts of a VirtualService at its Gateways. */
 void review_check_gateways(struct confine_review *r);
+/* Refuse ports for the gateways with these labels, if one of them is on a shared host. */
+void review_check_gateway_hosts(const struct confine_review *r, const struct labels *selector);
 const struct object *editor_find_gateway(struct editor *e, struct str name); /* "NAMESPACE/NAME" */
 void review_check_trusted_hosts(const struct confine_review *r, const struct str *hosts,
                                 size_t count);
-
-/* ---- confine_routes.c ---- */
-
-void review_check_route(struct confine_review *r);
-void review_check_hostnames(const struct confine_review *r);   /* a part of that */
-void review_check_certificate(const struct confine_review *r); /* of a Credential */
-void review_check_backend_policy(struct confine_review *r);
-void review_check_namespace(const struct confine_review *r, bool is_deleted);
 
 /* ---- confine_paths.c ---- */
 

@@ -3,10 +3,11 @@
  * The documents then no longer show that the host is shared, so a row of the store does. It is
  * written before the change that takes such a route away, and lasts until an administrator deletes
  * the team's routes for the host, or the team gives up a host that it has whole. */
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "cmd/server/auth/confine_parts.h"
+#include "cmd/server/state/module.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/document/encode.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/os/log.h"
 #include "store/records/share_rows.h"
@@ -37,15 +38,15 @@ static struct hosts hosts_of(const struct object *o)
 {
     static const struct str any = STR_INIT("*");
     const struct virtual_service *vs = o->spec;
-    const struct gwapi_route *route = o->spec;
-    const enum kind_id kind = o->meta.kind->id;
+    const struct route_hooks *route = o->meta.kind->route;
+    struct hosts named = {0};
 
-    if (kind == KIND_VIRTUAL_SERVICE && vs->gateways_count > 0 && vs->http_count > 0)
+    if (o->meta.kind->id == KIND_VIRTUAL_SERVICE && vs->gateways_count > 0 && vs->http_count > 0)
         return (struct hosts){vs->hosts, vs->hosts_count};
-    if (kind != KIND_HTTP_ROUTE && kind != KIND_GRPC_ROUTE)
+    if (!route || !route->add_requests)
         return (struct hosts){0};
-    return route->hostnames_count ? (struct hosts){route->hostnames, route->hostnames_count}
-                                  : (struct hosts){&any, 1};
+    named.count = route->hosts(o, &named.items);
+    return named.count ? named : (struct hosts){&any, 1};
 }
 
 static bool keeps_hosts(const struct object *old, const struct object *o, struct arena *a)
@@ -81,7 +82,6 @@ static bool is_part(struct departure *d, const struct object *o, struct str host
     struct editor *e = &d->editor;
     struct object whole = *o;
     struct virtual_service vs;
-    struct gwapi_route route;
     struct http_rule any = {0};
     struct findings ignored;
     struct confine_review r = {.editor = e, .object = &whole, .findings = &ignored};
@@ -98,12 +98,10 @@ static bool is_part(struct departure *d, const struct object *o, struct str host
         whole.spec = &vs;
         review_check_gateways(&r);
     } else {
-        route = *(const struct gwapi_route *)o->spec;
-        route.hostnames = &host;
-        route.hostnames_count = 1;
-        route.rules_count = 0;
-        whole.spec = &route;
-        review_check_hostnames(&r);
+        for (const struct server_module *const *m = server_modules; *m; m++) {
+            if ((*m)->review_whole_host)
+                (*m)->review_whole_host(&r, host);
+        }
     }
     return e->exceeds_given;
 }

@@ -64,7 +64,7 @@ static const struct field *newest_field_of(const struct object *o, struct arena 
 {
     const struct kind *k = o->meta.kind;
 
-    if (!k->spec || k->id == KIND_IDENTITY_PROVIDER || kind_is_gateway_api(k->id))
+    if (!k->spec || k->is_for_server || k->is_translated)
         return NULL;
     return newest_field(k->spec, encode_spec(o, a), NULL);
 }

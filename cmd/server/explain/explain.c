@@ -4,7 +4,6 @@
 
 #include <string.h>
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/explain/explain_address.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
@@ -14,6 +13,7 @@
 #include "mesh/compile/compile.h"
 #include "mesh/compile/unknown.h"
 #include "mesh/document/decode.h"
+#include "mesh/document/derivation.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/missing_service.h"

@@ -2,7 +2,6 @@
 
 #include <stdlib.h>
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/explain/compiled_views.h"
 #include "cmd/server/explain/explain.h"
 #include "cmd/server/publish/host_view.h"
@@ -12,6 +11,7 @@
 #include "cmd/server/session/session.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/text.h"
+#include "mesh/document/derivation.h"
 #include "mesh/view/view_cache.h"
 #include "store/records/registry.h"
 

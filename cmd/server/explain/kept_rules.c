@@ -1,12 +1,12 @@
 #include "cmd/server/explain/kept_rules.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/auth/role.h"
 #include "cmd/server/explain/openings.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/document/decode.h"
+#include "mesh/document/derivation.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/virtual_service.h"
 #include "store/records/hold_rows.h"

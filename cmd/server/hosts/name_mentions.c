@@ -1,6 +1,5 @@
 #include "cmd/server/hosts/name_mentions.h"
 
-#include "cmd/modules/gateway_api/derive/verdicts.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/mem.h"
@@ -8,6 +7,7 @@
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/trust_domains.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/snapshot/policy.h"
@@ -28,7 +28,6 @@ struct reading {
     struct arena *a; /* for this reading only */
     struct str domain;
     const struct mesh_config *mesh; /* may be NULL */
-    const struct derivation *derivation;
     const struct object *document;
     char *label; /* of the document; made on first use */
 };
@@ -216,11 +215,15 @@ static void read_virtual_service(struct reading *r, const struct virtual_service
         add_destinations(r, vs->tcp[i].route, vs->tcp[i].route_count);
 }
 
-static void add_backend(void *arg, const struct gwapi_backend *b)
+static void read_route(struct reading *r, const struct route_reference *to)
 {
-    struct reading *r = arg;
+    for (; to; to = to->next) {
+        const bool is_host = str_eq(to->kind, STR("Hostname"));
 
-    add_host(r, &r->m->addressed, verdict_backend_host(r->derivation, r->document, b, r->a));
+        if (to->role != ROUTE_PARENT)
+            add_host(r, &r->m->addressed,
+                     is_host ? to->name : model_fqdn(r->a, to->name, to->ns, r->domain));
+    }
 }
 
 /* ---- all documents ---- */
@@ -236,8 +239,8 @@ static void read_document(struct reading *r, const struct object *o)
         read_gateway(r, o->spec);
     else if (kind == KIND_VIRTUAL_SERVICE)
         read_virtual_service(r, o->spec);
-    else if (kind_is_route(kind))
-        verdict_each_backend(o, add_backend, r);
+    else if (o->meta.kind->route)
+        read_route(r, o->meta.kind->route->references(o, r->a));
 }
 
 static void read_trusted_hosts(struct reading *r, const struct root_documents *root)
@@ -263,11 +266,7 @@ struct name_mentions *name_mentions_new(const struct server_state *s)
                                                          .ns = root.root_namespace,
                                                          .name = STR(MESH_CONFIG_NAME)});
     struct arena a;
-    struct reading r = {.m = m,
-                        .a = &a,
-                        .domain = root.domain,
-                        .mesh = mesh ? mesh->spec : NULL,
-                        .derivation = publish_derivation(s->publish)};
+    struct reading r = {.m = m, .a = &a, .domain = root.domain, .mesh = mesh ? mesh->spec : NULL};
 
     arena_init(&a);
     arena_init(&m->arena);

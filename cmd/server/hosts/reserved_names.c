@@ -1,12 +1,12 @@
 #include "cmd/server/hosts/reserved_names.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/modules/providers/server/admission.h"
 #include "cmd/server/hosts/name_mentions.h"
 #include "cmd/server/publish/label_holders.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/multimap.h"
+#include "mesh/document/derivation.h"
 #include "mesh/kinds/kinds.h"
 #include "store/records/revision.h"
 #include "store/store.h"

@@ -2,12 +2,12 @@
 
 #include <string.h>
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/base/array.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
+#include "mesh/document/derivation.h"
 #include "mesh/kinds/kinds.h"
 #include "store/records/revision.h"
 

@@ -1,11 +1,10 @@
 #include "cmd/server/publish/label_grants.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "cmd/server/publish/label_holders.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
+#include "mesh/document/derivation.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/gateway.h"
@@ -31,7 +30,7 @@ static struct str text_of(const struct label *l, struct arena *a)
 /* Is the value the name of a service? The label of a Gateway's name is granted like `app`. */
 static bool is_app(const struct label *l)
 {
-    return str_eq(l->key, STR("app")) || str_eq(l->key, STR(GWAPI_GATEWAY_LABEL));
+    return str_eq(l->key, STR("app")) || str_eq(l->key, STR(GATEWAY_NAME_LABEL));
 }
 
 static struct label_list *list_for(struct label_row *row, const struct local_service *svc)

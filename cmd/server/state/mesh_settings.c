@@ -333,7 +333,8 @@ static const struct revision_object *find_left_behind(const struct revisions *r,
 
     for (size_t i = 0; i < COUNT(kinds); i++) {
         const struct revision_object **all;
-        const size_t count = revision_list(r, str_from(kind_get(kinds[i])->name), former, a, &all);
+        const struct kind *kind = kind_get(kinds[i]);
+        const size_t count = kind ? revision_list(r, str_from(kind->name), former, a, &all) : 0;
 
         for (size_t k = 0; k < count; k++) {
             if (!revision_get(r, all[k]->kind, next, all[k]->name))

@@ -3,6 +3,7 @@
 #include "mesh/analysis/ports.h"
 
 #include "cmd/modules/extensions/common/script_calls.h"
+#include "cmd/modules/extensions/documents/parts.h"
 #include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/kinds/protection.h"
 

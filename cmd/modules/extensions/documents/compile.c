@@ -7,14 +7,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cmd/modules/extensions/documents/wasm.h"
+#include "cmd/modules/extensions/documents/filter_hooks.h"
+#include "cmd/modules/extensions/documents/parts.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/kinds.h"
-#include "mesh/kinds/protection.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/extension.h"
 
@@ -31,6 +32,12 @@ struct candidate {
     const struct wasm_module *wasm; /* one of these two */
     const struct lua_code *lua;
     struct extension *made; /* shared by all listeners; NULL until one needs it */
+};
+
+/* In the order in which requests pass them. */
+struct candidates {
+    struct candidate *items;
+    size_t count;
 };
 
 /* ---- documents ---- */
@@ -88,27 +95,32 @@ static int compare_candidates(const void *x, const void *y)
     return names ? names : str_cmp(a->object->meta.ns, b->object->meta.ns);
 }
 
-void compile_find_extensions(struct compiler *b)
+void *extensions_compile_begin(struct compiler *b)
 {
+    struct candidates *all = ARENA_NEW(&b->tmp, struct candidates);
+
     for (size_t i = 0; i < b->c->object_count; i++) {
         const struct object *o = b->c->objects[i];
         bool is_extension = o->meta.kind->id == KIND_TRAFFIC_EXTENSION;
 
         if (!is_extension && o->meta.kind->id != KIND_WASM_PLUGIN)
             continue;
-        if (!b->extensions)
-            b->extensions = ARENA_ARRAY(&b->tmp, b->c->object_count, struct candidate);
-        b->extensions[b->extension_count++] =
+        if (!all->items)
+            all->items = ARENA_ARRAY(&b->tmp, b->c->object_count, struct candidate);
+        NEXT_SLOT(all->items, all->count, b->c->object_count) =
             is_extension ? candidate_of_extension(o) : candidate_of_plugin(o);
     }
-    if (b->extension_count > 1)
-        qsort(b->extensions, b->extension_count, sizeof(struct candidate), compare_candidates);
+    if (all->count > 1)
+        qsort(all->items, all->count, sizeof(struct candidate), compare_candidates);
+    return all->count > 0 ? all : NULL;
 }
 
-void compile_drop_extensions(struct compiler *b)
+void extensions_compile_end(void *state)
 {
-    for (size_t i = 0; i < b->extension_count; i++)
-        part_unref(b->extensions[i].made);
+    const struct candidates *all = state;
+
+    for (size_t i = 0; i < all->count; i++)
+        part_unref(all->items[i].made);
 }
 
 /* ---- what is run ---- */
@@ -235,7 +247,7 @@ static struct extension *make_extension(const struct compiler *b, const struct c
 
     e->name = arena_printf(a, "%s %.*s/%.*s", m->kind->name, STR_ARG(m->ns), STR_ARG(m->name));
     e->phase = c->phase;
-    e->guards = protection_extension_guards(c->object);
+    e->guards = extensions_filter_hooks.guards(c->object);
     if (c->lua) {
         e->kind = EXTENSION_LUA;
         e->code = arena_str(a, c->lua->code);
@@ -311,10 +323,13 @@ static bool uses_peer_certificate(const struct candidate *c)
                       str_find(c->lua->code, STR("loadstring"), &at));
 }
 
-void compile_extensions(struct compiler *b, const struct local_service *s, struct listener *l)
+void extensions_compile_listener(void *state, struct compiler *b, const struct local_service *s,
+                                 struct listener *l)
 {
-    for (size_t i = 0; i < b->extension_count; i++) {
-        struct candidate *c = &b->extensions[i];
+    const struct candidates *all = state;
+
+    for (size_t i = 0; i < all->count; i++) {
+        struct candidate *c = &all->items[i];
         bool sees_bytes = c->wasm && c->wasm->type == PLUGIN_NETWORK;
 
         if ((!listener_may_carry(l, false) && !sees_bytes && c->phase != EXTENSION_BACKGROUND) ||
@@ -322,23 +337,11 @@ void compile_extensions(struct compiler *b, const struct local_service *s, struc
               (l->kind == LISTENER_INBOUND && s->successor && applies_to(b, c, s->successor, l))))
             continue;
         if (!l->extensions)
-            l->extensions = ARENA_ARRAY(&l->part.arena, b->extension_count, struct extension *);
+            l->extensions = ARENA_ARRAY(&l->part.arena, all->count, struct extension *);
         if (!c->made)
             c->made = make_extension(b, c);
         if (uses_peer_certificate(c))
             b->out->telemetry.wants_client_cert = true;
         l->extensions[l->extension_count++] = part_ref(c->made);
-    }
-}
-
-void compile_caller_extensions(struct compiler *b)
-{
-    const struct self *self = b->self;
-    const struct local_service *s =
-        b->as ? b->as : model_caller(self->services, self->service_count, self->ns).service;
-
-    for (size_t i = 0; b->extension_count > 0 && i < b->out->listener_count; i++) {
-        if (b->out->listeners[i]->kind == LISTENER_OUTBOUND)
-            compile_extensions(b, s && !s->is_gateway ? s : NULL, b->out->listeners[i]);
     }
 }

@@ -6,7 +6,7 @@
 #include "mesh/kinds/check.h"
 #include "cmd/modules/extensions/common/script_calls.h"
 #include "mesh/expr/url.h"
-#include "mesh/kinds/protection.h"
+#include "cmd/modules/extensions/documents/filter_hooks.h"
 
 static bool is_url(struct str s, struct url *u, struct err *err)
 {
@@ -403,7 +403,7 @@ static void check_script(const struct check *c, const struct lua_code *lua, enum
         FAIL(c, review.code, FIND_VALUE, "inlineCode: %s", err.text);
         return;
     }
-    review.is_idle_guard = protection_script_refuses(lua, phase) && !script_has(s, "envoy_on_request");
+    review.is_idle_guard = extension_script_refuses(lua, phase) && !script_has(s, "envoy_on_request");
     if (!script_has(s, "envoy_on_request") && !script_has(s, "envoy_on_response"))
         UNSAFE_IF(review.is_idle_guard, c, FIND_WARNING, review.code,
                   "the code has neither envoy_on_request nor envoy_on_response, and so does nothing");

@@ -67,7 +67,7 @@ const struct table_column *gateway_tables_prepare(struct node *root, struct aren
     for (struct node *n = items ? items->first : root; n; n = n->next, count++) {
         const struct kind *k = kind_of_document(n);
 
-        if (!k || !kind_is_gateway_api(k->id))
+        if (!k || !k->is_translated)
             continue;
         summarize(n, k->id == KIND_KUBERNETES_GATEWAY, a);
         policies += k->id == KIND_BACKEND_TLS_POLICY;

@@ -159,7 +159,7 @@ static void add_rule(struct backend_pass *p, const struct backend_target *t, str
                  BACKEND_TLS_ANNOTATION, port.n ? port : STR("*"));
     derived_text(a, spec, "host", host);
     derived_text(a, derived_map(a, derived_map(a, spec, "workloadSelector"), "matchLabels"),
-                 GWAPI_GATEWAY_LABEL, gateway->meta.name);
+                 GATEWAY_NAME_LABEL, gateway->meta.name);
     derived_text(a, derived_list(a, spec, "exportTo"), NULL, STR("."));
     derived_text(a, tls, "mode", g->tls.backend.certificate ? STR("MUTUAL") : STR("SIMPLE"));
     if (credential.n > 0)
@@ -174,15 +174,15 @@ static void note_ancestor(struct backend_pass *p, struct str policy)
 {
     const struct str gateway = object_label(&p->scratch, &p->gateway->object->meta);
 
-    multimap_add(&p->d->ancestors, policy, p->gateway);
+    multimap_add(&p->d->state->ancestors, policy, p->gateway);
     if (is_first(p, gateway))
-        multimap_add(&p->d->ancestors, gateway, p->gateway);
+        multimap_add(&p->d->state->ancestors, gateway, p->gateway);
 }
 
 /* The oldest target comes first, and so gets the rule. */
 static void add_targets(struct backend_pass *p, struct str key, struct str host)
 {
-    const struct multimap_list targets = multimap_get(&p->d->targets, key);
+    const struct multimap_list targets = multimap_get(&p->d->state->targets, key);
     struct arena *a = &p->scratch;
 
     for (size_t i = 0; i < targets.count; i++) {
@@ -209,9 +209,9 @@ static void add_backend(void *arg, const struct gwapi_backend *b)
     struct arena *a = &p->scratch;
     const struct str host =
         model_fqdn(a, verdict_backend_host(p->d, p->route->object, b, a), STR_NONE, p->d->domain);
-    const struct multimap_list entries = multimap_get(&p->d->targeted_entries, host);
+    const struct multimap_list entries = multimap_get(&p->d->state->targeted_entries, host);
 
-    if (entries.count + multimap_get(&p->d->targets, host).count == 0 ||
+    if (entries.count + multimap_get(&p->d->state->targets, host).count == 0 ||
         !verdict_permits(p->d, p->route->object, b) || !is_first(p, host))
         return;
     add_targets(p, host, host);
@@ -241,11 +241,11 @@ static void run_pass(struct derivation *d, struct deriving *x)
 {
     struct backend_pass p = {.d = d, .x = x};
 
-    for (size_t i = 0; d->targets.lists.count > 0 && i < d->translated_count; i++) {
-        const struct object *o = d->sources[i]->object;
+    for (size_t i = 0; d->state->targets.lists.count > 0 && i < d->state->translated_count; i++) {
+        const struct object *o = d->state->sources[i]->object;
         const struct gwapi_route *r = kind_is_route(o->meta.kind->id) ? o->spec : NULL;
 
-        p.route = d->sources[i];
+        p.route = d->state->sources[i];
         for (size_t k = 0; r && !p.route->is_left_out && k < r->parents_count; k++) {
             p.gateway = (struct source *)(uintptr_t)parent_gateway(d, o, &r->parents[k]);
             if (p.gateway && is_terminated(&p, &r->parents[k]))

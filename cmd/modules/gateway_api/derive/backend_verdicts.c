@@ -37,20 +37,21 @@ static void index_target(struct derivation *d, const struct source *policy,
     struct backend_target *target = ARENA_NEW(a, struct backend_target);
 
     *target = (struct backend_target){policy, t, entry};
-    for (size_t i = 0; e && multimap_get(&d->targets, key).count == 0 && i < e->hosts_count; i++)
-        multimap_add(&d->targeted_entries, arena_lower(a, e->hosts[i]), target);
-    multimap_add(&d->targets, key, target);
-    multimap_add(&d->targets, section_key(a, key, t), target);
+    for (size_t i = 0; e && multimap_get(&d->state->targets, key).count == 0 && i < e->hosts_count;
+         i++)
+        multimap_add(&d->state->targeted_entries, arena_lower(a, e->hosts[i]), target);
+    multimap_add(&d->state->targets, key, target);
+    multimap_add(&d->state->targets, section_key(a, key, t), target);
 }
 
 void backend_tls_index(struct derivation *d)
 {
-    for (size_t i = 0; i < d->translated_count; i++) {
-        const struct object *o = d->sources[i]->object;
+    for (size_t i = 0; i < d->state->translated_count; i++) {
+        const struct object *o = d->state->sources[i]->object;
         const struct gwapi_tls_policy *p = o->spec;
 
         for (size_t k = 0; o->meta.kind->id == KIND_BACKEND_TLS_POLICY && k < p->targets_count; k++)
-            index_target(d, d->sources[i], &p->targets[k]);
+            index_target(d, d->state->sources[i], &p->targets[k]);
     }
 }
 
@@ -62,7 +63,7 @@ static const struct object *find_rival(const struct derivation *d, const struct 
     for (size_t i = 0; i < p->targets_count; i++) {
         const struct gwapi_parent *t = &p->targets[i];
         const struct multimap_list all =
-            multimap_get(&d->targets, section_key(a, target_key(d, policy, t, a), t));
+            multimap_get(&d->state->targets, section_key(a, target_key(d, policy, t, a), t));
         const struct backend_target *oldest = all.count ? all.items[0] : NULL;
 
         if (oldest && !str_eq(oldest->policy->object->meta.name, policy->meta.name))
@@ -74,7 +75,7 @@ static const struct object *find_rival(const struct derivation *d, const struct 
 struct multimap_list backend_tls_gateways(const struct derivation *d, const struct object *policy,
                                           struct arena *a)
 {
-    return multimap_get(&d->ancestors, object_label(a, &policy->meta));
+    return multimap_get(&d->state->ancestors, object_label(a, &policy->meta));
 }
 
 /* ---- references ---- */

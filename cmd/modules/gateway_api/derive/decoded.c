@@ -36,11 +36,11 @@ void key_text(struct deriving *x, struct str text)
 struct decoded *decoded_find(struct deriving *x)
 {
     const struct str key = buf_str(&x->key);
-    struct decoded *c = x->previous ? map_get(&x->previous->decoded, key) : NULL;
+    struct decoded *c = x->previous ? map_get(&x->previous->state->decoded, key) : NULL;
 
     if (!c)
-        return map_get(&x->d->decoded, key);
-    if (!map_put(&x->d->decoded, key, c))
+        return map_get(&x->d->state->decoded, key);
+    if (!map_put(&x->d->state->decoded, key, c))
         c->refs++;
     return c;
 }
@@ -55,7 +55,7 @@ struct decoded *decoded_add(struct deriving *x, struct node *root, int64_t creat
 
     c->refs = 1;
     arena_init(&c->arena);
-    map_put(&x->d->decoded, buf_str(&x->key), c);
+    map_put(&x->d->state->decoded, buf_str(&x->key), c);
     findings_init(&f, scratch);
     documents_decode(&document, &(struct documents_how){0}, scratch, &list, &f);
     if (list.count == 1) {

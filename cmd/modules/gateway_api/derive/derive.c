@@ -5,25 +5,10 @@
 #include "cmd/modules/gateway_api/derive/parts.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
-#include "mesh/kinds/lent_credential.h"
-
-bool derive_translates(const struct kind *k)
-{
-    return kind_is_gateway_api(k->id);
-}
 
 bool derive_reads(const struct kind *k)
 {
-    return derive_translates(k) || k->id == KIND_NAMESPACE;
-}
-
-bool derive_is_reserved(struct str name)
-{
-    const struct str prefix = STR(DERIVED_PREFIX);
-    uint64_t digits;
-
-    return name.n == prefix.n + DERIVED_DIGITS && str_starts(name, prefix) &&
-           str_hex(str_sub(name, prefix.n, name.n), UINT64_MAX, &digits);
+    return k->is_translated || k->id == KIND_NAMESPACE;
 }
 
 /* ---- the documents that are read ---- */
@@ -43,12 +28,12 @@ const struct source *derivation_source(const struct derivation *d, enum kind_id 
 {
     char room[NAME_KEY_BYTES];
 
-    return map_get(&d->by_name, name_key(kind, ns, name, room));
+    return map_get(&d->state->by_name, name_key(kind, ns, name, room));
 }
 
 const struct source *derivation_source_at(const struct derivation *d, size_t i)
 {
-    return i < d->translated_count ? d->sources[i] : NULL;
+    return i < d->state->translated_count ? d->state->sources[i] : NULL;
 }
 
 /* Add, replace or, with `is_deleted`, remove the document of that name. */
@@ -60,9 +45,9 @@ static void set_source(struct derivation *d, const struct object *o, int64_t cre
     const struct str key = name_key(o->meta.kind->id, o->meta.ns, o->meta.name, room);
 
     if (is_deleted)
-        map_del(&d->by_name, key);
+        map_del(&d->state->by_name, key);
     else
-        map_put(&d->by_name, key, arena_copy(&d->arena, &s, sizeof(s)));
+        map_put(&d->state->by_name, key, arena_copy(&d->arena, &s, sizeof(s)));
 }
 
 /* Source: the Gateway API's reference, HTTPRouteRule.matches: by age, then "namespace/name". */
@@ -85,32 +70,25 @@ static void list_sources(struct derivation *d)
 {
     const struct map_entry *e;
 
-    d->sources = ARENA_ARRAY(&d->arena, d->by_name.count + 1, struct source *);
-    for (size_t i = 0; (e = map_each(&d->by_name, &i));) {
+    d->state->sources = ARENA_ARRAY(&d->arena, d->state->by_name.count + 1, struct source *);
+    for (size_t i = 0; (e = map_each(&d->state->by_name, &i));) {
         struct source *s = e->value;
 
-        NEXT_SLOT(d->sources, d->source_count, d->by_name.count) = s;
-        d->translated_count += derive_translates(s->object->meta.kind);
+        NEXT_SLOT(d->state->sources, d->state->source_count, d->state->by_name.count) = s;
+        d->state->translated_count += s->object->meta.kind->is_translated;
         if (s->object->meta.kind->id == KIND_REFERENCE_GRANT)
-            multimap_add(&d->grants, s->object->meta.ns, s);
+            multimap_add(&d->state->grants, s->object->meta.ns, s);
     }
-    qsort(d->sources, d->source_count, sizeof(struct source *), compare_sources);
+    qsort(d->state->sources, d->state->source_count, sizeof(struct source *), compare_sources);
 }
 
 /* ---- the documents that are derived ---- */
-
-static int compare_names(const struct object_meta *a, const struct object_meta *b)
-{
-    int order = a->kind == b->kind ? str_cmp(a->ns, b->ns) : strcmp(a->kind->name, b->kind->name);
-
-    return order ? order : str_cmp(a->name, b->name);
-}
 
 static int compare_outputs(const void *x, const void *y)
 {
     const struct output *a = x, *b = y;
     const struct object_meta *p = &a->document->object->meta, *q = &b->document->object->meta;
-    int order = compare_names(p, q);
+    int order = derivation_compare(p, q);
 
     if (order == 0)
         order = (p->created_ms > q->created_ms) - (p->created_ms < q->created_ms);
@@ -122,29 +100,31 @@ static void list_documents(struct derivation *d)
 {
     struct object_list *list = &d->documents;
 
-    if (d->output_count > 0)
-        qsort(d->outputs, d->output_count, sizeof(*d->outputs), compare_outputs);
-    for (size_t i = 0; i < d->output_count; i++) {
-        struct object *o = d->outputs[i].document->object;
+    if (d->state->output_count > 0)
+        qsort(d->state->outputs, d->state->output_count, sizeof(*d->state->outputs),
+              compare_outputs);
+    for (size_t i = 0; i < d->state->output_count; i++) {
+        struct object *o = d->state->outputs[i].document->object;
 
-        if (list->count > 0 && compare_names(&list->items[list->count - 1]->meta, &o->meta) == 0)
+        if (list->count > 0 &&
+            derivation_compare(&list->items[list->count - 1]->meta, &o->meta) == 0)
             continue;
-        d->outputs[list->count] = d->outputs[i];
+        d->state->outputs[list->count] = d->state->outputs[i];
         object_list_add(list, &d->arena, o);
     }
-    d->output_count = list->count;
+    d->state->output_count = list->count;
 }
 
-static struct derivation *derivation_new(struct str domain)
+static void list_originals(struct derivation *d)
 {
-    struct derivation *d = MEM_NEW(struct derivation); /* its maps are empty */
-
-    arena_init(&d->arena);
-    d->domain = arena_str(&d->arena, domain);
-    return d;
+    d->original_count = d->state->translated_count;
+    d->originals = ARENA_ARRAY(&d->arena, d->original_count + 1, struct derivation_original);
+    for (size_t i = 0; i < d->original_count; i++)
+        d->originals[i] = (struct derivation_original){d->state->sources[i]->object,
+                                                       d->state->sources[i]->excess};
 }
 
-static struct derivation *complete(struct derivation *d, const struct derivation *previous)
+static void complete(struct derivation *d, const struct derivation *previous)
 {
     struct deriving x = {.d = d, .previous = previous};
 
@@ -155,32 +135,32 @@ static struct derivation *complete(struct derivation *d, const struct derivation
     hosts_collect(&x);
     backend_tls_collect(&x);
     list_documents(d);
+    list_originals(d);
     map_done(&x.hosts);
     buf_done(&x.key);
-    return d;
 }
 
-struct derivation *derive(struct object *const *objects, size_t count, struct str domain,
-                          const struct derivation *previous)
+static void derive_all(struct derivation *d, struct object *const *objects, size_t count,
+                       const struct derivation *previous)
 {
-    struct derivation *d = derivation_new(domain);
-
+    d->state = ARENA_NEW(&d->arena, struct derivation_state); /* its maps are empty */
     for (size_t i = 0; i < count; i++) {
         if (derive_reads(objects[i]->meta.kind))
             set_source(d, objects[i], objects[i]->meta.created_ms, false);
     }
     references_collect(d, NULL, NULL);
     references_offer(d, objects, count, 0);
-    return complete(d, previous && str_eq(previous->domain, domain) ? previous : NULL);
+    complete(d, previous && str_eq(previous->domain, d->domain) ? previous : NULL);
 }
 
-struct derivation *derive_change(const struct derivation *before, const struct object_list *touched,
-                                 size_t deletion_count, derive_find_fn *find, const void *arg)
+static void derive_changed(struct derivation *d, const struct derivation *before,
+                           const struct object_list *touched, size_t deletion_count,
+                           derive_find_fn *find, const void *arg)
 {
-    struct derivation *d = derivation_new(before->domain);
-
-    for (size_t i = 0; i < before->source_count; i++)
-        set_source(d, before->sources[i]->object, before->sources[i]->created_ms, false);
+    d->state = ARENA_NEW(&d->arena, struct derivation_state);
+    for (size_t i = 0; i < before->state->source_count; i++)
+        set_source(d, before->state->sources[i]->object, before->state->sources[i]->created_ms,
+                   false);
     for (size_t i = 0; i < touched->count; i++) {
         const struct object_meta *m = &touched->items[i]->meta;
         const struct source *old = derivation_source(before, m->kind->id, m->ns, m->name);
@@ -191,141 +171,47 @@ struct derivation *derive_change(const struct derivation *before, const struct o
     }
     references_collect(d, find, arg);
     references_offer(d, touched->items, touched->count, deletion_count);
-    return complete(d, before);
+    complete(d, before);
 }
 
-void derivation_free(struct derivation *d)
+static void free_state(struct derivation_state *s)
 {
     const struct map_entry *e;
 
-    if (!d)
-        return;
-    for (size_t i = 0; (e = map_each(&d->decoded, &i));)
+    for (size_t i = 0; (e = map_each(&s->decoded, &i));)
         decoded_unref(e->value);
-    map_done(&d->decoded);
-    map_done(&d->by_name);
-    multimap_done(&d->grants);
-    map_done(&d->references);
-    multimap_done(&d->targets);
-    multimap_done(&d->targeted_entries);
-    multimap_done(&d->ancestors);
-    mem_free(d->outputs);
-    arena_done(&d->arena);
-    mem_free(d);
+    map_done(&s->decoded);
+    map_done(&s->by_name);
+    multimap_done(&s->grants);
+    map_done(&s->references);
+    multimap_done(&s->targets);
+    multimap_done(&s->targeted_entries);
+    multimap_done(&s->ancestors);
+    mem_free(s->outputs);
 }
 
-struct object_list derivation_documents(const struct derivation *d)
+static struct derived_origin find_origin(const struct derivation *d, size_t document,
+                                         enum derived_rules list, size_t rule)
 {
-    return d->documents;
-}
+    const struct output *o = &d->state->outputs[document];
+    const struct member *member = o->host->first;
 
-struct object_list derivation_rules(const struct derivation *d, struct object *const *objects,
-                                    size_t count, struct arena *a)
-{
-    const struct object_list *derived = &d->documents;
-    struct object_list out = {.cap = count + derived->count + 1};
-    size_t next = 0;
+    if (rule < o->document->origin_counts[list]) {
+        const struct rule_origin *origin = &o->document->origins[list][rule];
 
-    out.items = ARENA_ARRAY(a, out.cap, struct object *);
-    for (size_t i = 0; i < count; i++) {
-        const struct object_meta *m = &objects[i]->meta;
-
-        if (derive_translates(m->kind) || lent_credential_is_named(objects[i]) ||
-            (derive_is_reserved(m->name) && derivation_find(d, m)))
-            continue;
-        while (next < derived->count && compare_names(&derived->items[next]->meta, m) < 0)
-            object_list_add(&out, a, derived->items[next++]);
-        object_list_add(&out, a, objects[i]);
+        for (size_t i = 0; i < origin->member; i++)
+            member = member->next;
+        return (struct derived_origin){member->route->object, origin->rule};
     }
-    while (next < derived->count)
-        object_list_add(&out, a, derived->items[next++]);
-    return out;
-}
-
-/* ---- origins ---- */
-
-static int compare_with_output(const void *meta, const void *output)
-{
-    return compare_names(meta, &((const struct output *)output)->document->object->meta);
-}
-
-static const struct output *find_output(const struct derivation *d, const struct object_meta *m)
-{
-    if (d->output_count == 0)
-        return NULL;
-    return bsearch(m, d->outputs, d->output_count, sizeof(*d->outputs), compare_with_output);
-}
-
-struct object *derivation_find(const struct derivation *d, const struct object_meta *m)
-{
-    const struct output *o = find_output(d, m);
-
-    return o ? o->document->object : NULL;
-}
-
-struct derived_origin derivation_origin(const struct derivation *d, const struct object_meta *m)
-{
-    const struct output *o = find_output(d, m);
-
-    if (!o)
-        return (struct derived_origin){0};
     if (o->host->policy)
         return (struct derived_origin){o->host->policy->object, 0};
-    if (m->kind->id == KIND_VIRTUAL_SERVICE && o->host->first)
-        return (struct derived_origin){o->host->first->route->object, 0};
+    if (o->document->object->meta.kind->id == KIND_VIRTUAL_SERVICE && member)
+        return (struct derived_origin){member->route->object, 0};
     return (struct derived_origin){o->host->gateway->object, o->host->listener};
 }
 
-struct derived_origin derivation_rule_origin(const struct derivation *d,
-                                             const struct object_meta *m, enum derived_rules list,
-                                             size_t rule)
-{
-    const struct output *o = find_output(d, m);
-    const struct member *member;
-
-    if (!o || rule >= o->document->origin_counts[list])
-        return derivation_origin(d, m);
-    member = o->host->first;
-    for (size_t i = 0; i < o->document->origins[list][rule].member; i++)
-        member = member->next;
-    return (struct derived_origin){member->route->object, o->document->origins[list][rule].rule};
-}
-
-/* The last word of a text, which is removed from it together with the character before it.
- * The text may be JSON. */
-static struct str cut_last_word(struct str *text)
-{
-    size_t start = text->n;
-    struct str word;
-
-    while (start > 0 && !str_has(STR(" \"("), text->p[start - 1]))
-        start--;
-    word = str_sub(*text, start, text->n);
-    text->n = start ? start - 1 : 0;
-    return word;
-}
-
-struct str derivation_reword(const struct derivation *d, struct str text, struct arena *a)
-{
-    const struct str mark = STR("/" DERIVED_PREFIX);
-    struct str done = STR("");
-    size_t at;
-
-    while (str_find(text, mark, &at)) {
-        const size_t end = at + mark.n + DERIVED_DIGITS;
-        struct object_meta m = {.name = str_sub(text, at + 1, end - at - 1)};
-        struct str before = str_sub(text, 0, at), word, label = STR("");
-        const struct object *origin;
-
-        m.ns = cut_last_word(&before);
-        word = cut_last_word(&before);
-        m.kind = kind_find(word);
-        origin = m.kind ? derivation_origin(d, &m).document : NULL;
-        if (origin)
-            label = object_label(a, &origin->meta);
-        before = str_sub(text, 0, origin ? (size_t)(word.p - text.p) : end);
-        done = arena_printf(a, "%.*s%.*s%.*s", STR_ARG(done), STR_ARG(before), STR_ARG(label));
-        text = str_sub(text, end, text.n);
-    }
-    return done.n ? arena_printf(a, "%.*s%.*s", STR_ARG(done), STR_ARG(text)) : text;
-}
+const struct derivation_hooks derive_hooks = {.derive = derive_all,
+                                              .derive_change = derive_changed,
+                                              .reads = references_reads,
+                                              .origin = find_origin,
+                                              .free_state = free_state};

@@ -112,7 +112,8 @@ void hosts_add_output(struct deriving *x, const struct decoded *document, const 
 
     if (!document->object)
         return;
-    ARRAY_PUSH(d->outputs, d->output_count, d->output_cap, (struct output){document, h});
+    ARRAY_PUSH(d->state->outputs, d->state->output_count, d->state->output_cap,
+               (struct output){document, h});
     if (document->object->meta.kind->id == KIND_GATEWAY)
         object_list_add(&h->gateway->listeners[h->listener].gateways, &d->arena, document->object);
 }
@@ -296,16 +297,17 @@ void hosts_collect(struct deriving *x)
     const struct derivation *d = x->d;
     const struct map_entry *e;
 
-    for (size_t i = 0; i < d->translated_count; i++) {
-        if (d->sources[i]->object->meta.kind->id == KIND_KUBERNETES_GATEWAY)
-            open_listeners(x, d->sources[i]);
+    for (size_t i = 0; i < d->state->translated_count; i++) {
+        if (d->state->sources[i]->object->meta.kind->id == KIND_KUBERNETES_GATEWAY)
+            open_listeners(x, d->state->sources[i]);
     }
-    for (size_t i = 0; i < d->translated_count; i++) {
-        const struct object *o = d->sources[i]->object;
+    for (size_t i = 0; i < d->state->translated_count; i++) {
+        const struct object *o = d->state->sources[i]->object;
         const struct gwapi_route *route = kind_is_route(o->meta.kind->id) ? o->spec : NULL;
 
-        for (size_t k = 0; route && !d->sources[i]->is_left_out && k < route->parents_count; k++)
-            attach(x, d->sources[i], &route->parents[k]);
+        for (size_t k = 0; route && !d->state->sources[i]->is_left_out && k < route->parents_count;
+             k++)
+            attach(x, d->state->sources[i], &route->parents[k]);
     }
     for (size_t i = 0; (e = map_each(&x->hosts, &i));) {
         add_fallback(x, e->value);

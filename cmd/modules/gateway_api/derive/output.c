@@ -81,7 +81,7 @@ static struct node *gateway_node(struct arena *a, const struct derivation *d, co
 
     derived_text(a, derived_map(a, node_get(root, STR("metadata")), "annotations"),
                  GATEWAY_SCOPE_ANNOTATION, STR(GATEWAY_SCOPE_NAMESPACE));
-    derived_text(a, derived_map(a, spec, "selector"), GWAPI_GATEWAY_LABEL,
+    derived_text(a, derived_map(a, spec, "selector"), GATEWAY_NAME_LABEL,
                  h->gateway->object->meta.name);
     derived_number(a, port, "number", l->port);
     derived_text(a, port, "name", l->name);

@@ -5,8 +5,6 @@
 #include "mesh/base/hash.h"
 #include "mesh/base/multimap.h"
 
-#define DERIVED_PREFIX "derived-"
-#define DERIVED_DIGITS 12u
 #define NAME_KEY_BYTES 512u /* more than a kind, a namespace and a name */
 
 struct backend_tls_flaw;
@@ -79,9 +77,7 @@ struct output {
     const struct host *host;
 };
 
-struct derivation {
-    struct arena arena;
-    struct str domain;
+struct derivation_state {
     struct source **sources; /* the kinds of the API oldest first, then the Namespaces */
     size_t source_count, translated_count;
     struct map by_name;
@@ -94,10 +90,8 @@ struct derivation {
     struct multimap ancestors;        /* by label: see backend_tls_gateways() */
     /* A key has all that its struct decoded depends on. Each entry holds a reference. */
     struct map decoded;
-    struct output *outputs; /* in the order of `documents` */
+    struct output *outputs; /* in the order of the derivation's `documents` */
     size_t output_count, output_cap;
-    struct object_list documents;
-    double excess; /* of all routes, also of those that are left out */
 };
 
 /* One run of derive(). */
@@ -169,6 +163,7 @@ void references_collect(struct derivation *d, derive_find_fn *find_stored, const
 /* Take the named ones among these documents, of which the last `deletion_count` are deleted. */
 void references_offer(struct derivation *d, struct object *const *objects, size_t count,
                       size_t deletion_count);
+bool references_reads(const struct derivation *d, const struct object_meta *m);
 /* backend_verdicts.c: list the targets of the policies. */
 void backend_tls_index(struct derivation *d);
 /* backend_tls.c: add the weight of these documents to the oldest route that needs them. */
@@ -203,7 +198,6 @@ void actions_add_http(const struct translating *t, const struct gwapi_rule *r, b
 void actions_add_tcp(const struct translating *t, const struct gwapi_rule *r, struct node *to);
 /* Put `escape` before each character of `special`. */
 struct str actions_escape(struct arena *a, struct str text, const char *special, char escape);
-#define REGEX_SPECIAL "\\.+*?()|[]{}^$"
 /* Without the slashes at its end. */
 struct str actions_stem(struct str path);
 /* output.c: does the rule redirect to HTTPS, with the same host and path? */

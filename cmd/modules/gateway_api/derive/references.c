@@ -19,7 +19,7 @@ static struct reference *find(const struct derivation *d, const struct object_me
 {
     char room[NAME_KEY_BYTES];
 
-    return map_get(&d->references, name_key(m->kind->id, m->ns, m->name, room));
+    return map_get(&d->state->references, name_key(m->kind->id, m->ns, m->name, room));
 }
 
 static void add(struct derivation *d, struct object_meta m)
@@ -27,7 +27,7 @@ static void add(struct derivation *d, struct object_meta m)
     char room[NAME_KEY_BYTES];
 
     if (!find(d, &m))
-        map_put(&d->references, name_key(m.kind->id, m.ns, m.name, room),
+        map_put(&d->state->references, name_key(m.kind->id, m.ns, m.name, room),
                 arena_copy(&d->arena, &(struct reference){m, NULL}, sizeof(struct reference)));
 }
 
@@ -51,7 +51,7 @@ void references_collect(struct derivation *d, derive_find_fn *find_stored, const
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(&d->by_name, &i));) {
+    for (size_t i = 0; (e = map_each(&d->state->by_name, &i));) {
         const struct object *o = ((const struct source *)e->value)->object;
         const struct gwapi_route *route = o->spec;
         const struct gwapi_tls_policy *policy = o->spec;
@@ -67,7 +67,7 @@ void references_collect(struct derivation *d, derive_find_fn *find_stored, const
             add_credentials(d, o, gateway->tls.backend.certificate, 1);
         }
     }
-    for (size_t i = 0; find_stored && (e = map_each(&d->references, &i));) {
+    for (size_t i = 0; find_stored && (e = map_each(&d->state->references, &i));) {
         struct reference *r = e->value;
 
         r->object = find_stored(arg, &r->named);
@@ -77,7 +77,7 @@ void references_collect(struct derivation *d, derive_find_fn *find_stored, const
 void references_offer(struct derivation *d, struct object *const *objects, size_t count,
                       size_t deletion_count)
 {
-    for (size_t i = 0; d->references.count > 0 && i < count; i++) {
+    for (size_t i = 0; d->state->references.count > 0 && i < count; i++) {
         struct reference *r = find(d, &objects[i]->meta);
 
         if (r)
@@ -85,7 +85,7 @@ void references_offer(struct derivation *d, struct object *const *objects, size_
     }
 }
 
-bool derivation_reads(const struct derivation *d, const struct object_meta *m)
+bool references_reads(const struct derivation *d, const struct object_meta *m)
 {
     return derive_reads(m->kind) || (d && find(d, m));
 }

@@ -86,13 +86,13 @@ static int most_first(const void *x, const void *y)
 
 static void leave_out_the_largest(struct derivation *d)
 {
-    struct source ***order = ARENA_ARRAY(&d->arena, d->translated_count, struct source **);
+    struct source ***order = ARENA_ARRAY(&d->arena, d->state->translated_count, struct source **);
     double served = d->excess;
 
-    for (size_t i = 0; i < d->translated_count; i++)
-        order[i] = &d->sources[i];
-    qsort(order, d->translated_count, sizeof(*order), most_first);
-    for (size_t i = 0; i < d->translated_count && served > SERVED_REPEATED_BYTES; i++) {
+    for (size_t i = 0; i < d->state->translated_count; i++)
+        order[i] = &d->state->sources[i];
+    qsort(order, d->state->translated_count, sizeof(*order), most_first);
+    for (size_t i = 0; i < d->state->translated_count && served > SERVED_REPEATED_BYTES; i++) {
         (*order[i])->is_left_out = true;
         served -= (*order[i])->excess;
     }
@@ -101,16 +101,11 @@ static void leave_out_the_largest(struct derivation *d)
 void repetition_count(struct derivation *d)
 {
     backend_tls_weigh(d);
-    for (size_t i = 0; i < d->translated_count; i++) {
-        if (kind_is_route(d->sources[i]->object->meta.kind->id))
-            weigh(d, d->sources[i]);
-        d->excess += d->sources[i]->excess;
+    for (size_t i = 0; i < d->state->translated_count; i++) {
+        if (kind_is_route(d->state->sources[i]->object->meta.kind->id))
+            weigh(d, d->state->sources[i]);
+        d->excess += d->state->sources[i]->excess;
     }
     if (d->excess > SERVED_REPEATED_BYTES)
         leave_out_the_largest(d);
-}
-
-double derivation_excess(const struct derivation *d)
-{
-    return d ? d->excess : 0;
 }

@@ -39,7 +39,7 @@ bool sharing_admitted(const struct derivation *d, const struct object *gateway,
                       struct str **out, size_t *count)
 {
     const struct gwapi_gateway *g = gateway->spec;
-    const size_t candidates = other_count + d->source_count;
+    const size_t candidates = other_count + d->state->source_count;
     bool has_selector = false;
     struct map seen = {0};
 
@@ -51,8 +51,9 @@ bool sharing_admitted(const struct derivation *d, const struct object *gateway,
         has_selector = true;
         for (size_t i = 0; i < candidates; i++) {
             const struct str ns =
-                i < other_count ? others[i]
-                                : object_namespace(&d->sources[i - other_count]->object->meta);
+                i < other_count
+                    ? others[i]
+                    : object_namespace(&d->state->sources[i - other_count]->object->meta);
 
             if (listener_admits(d, gateway, &g->listeners[k], ns) && !map_put(&seen, ns, a))
                 NEXT_SLOT(*out, *count, candidates) = ns;

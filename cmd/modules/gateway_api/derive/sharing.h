@@ -2,7 +2,7 @@
 #pragma once
 
 #include "cmd/modules/gateway_api/derive/derive.h"
-#include "cmd/modules/gateway_api/derive/request_sets.h"
+#include "mesh/analysis/request_sets.h"
 
 /* Return a Gateway whose `allowedRoutes` select namespaces by this label, or NULL. */
 const struct object *sharing_selector_of(const struct derivation *d, struct str label_key);
@@ -12,13 +12,6 @@ const struct object *sharing_selector_of(const struct derivation *d, struct str 
 bool sharing_admitted(const struct derivation *d, const struct object *gateway,
                       const struct str *others, size_t other_count, struct arena *a,
                       struct str **out, size_t *count);
-
-/* An editor, during one change. */
-struct sharing_editor {
-    struct str namespaces; /* separated by commas */
-    struct arena *arena;
-    size_t comparisons; /* see request_sets_judge() */
-};
 
 enum sharing_reason {
     SHARING_NO_HOSTS, /* the route must name its hosts, and does not */

@@ -294,7 +294,7 @@ static const struct object *selecting_gateway(const struct object_meta *m, struc
     struct gateway *spec = ARENA_NEW(a, struct gateway);
     struct object *o = ARENA_NEW(a, struct object);
 
-    labels[0] = (struct label){STR(GWAPI_GATEWAY_LABEL), m->name};
+    labels[0] = (struct label){STR(GATEWAY_NAME_LABEL), m->name};
     labels[1] = (struct label){STR(GATEWAY_SCOPE_ANNOTATION), STR(GATEWAY_SCOPE_NAMESPACE)};
     spec->selector = (struct labels){&labels[0], 1};
     o->meta = (struct object_meta){.kind = kind_get(KIND_GATEWAY),
@@ -450,7 +450,7 @@ static struct node *report(const struct derivation *d, const struct object_meta 
     const enum kind_id kind = m->kind->id;
     struct node *status;
 
-    if (!r.source || !derive_translates(m->kind) || kind == KIND_REFERENCE_GRANT)
+    if (!r.source || !m->kind->is_translated || kind == KIND_REFERENCE_GRANT)
         return NULL;
     status = node_new(a, NODE_MAP);
     if (kind == KIND_KUBERNETES_GATEWAY) {

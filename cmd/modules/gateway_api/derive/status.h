@@ -2,33 +2,9 @@
 #pragma once
 
 #include "cmd/modules/gateway_api/derive/derive.h"
+#include "mesh/catalog/listening_port.h"
 
 struct credential;
-
-/* A port that the hosts of a Gateway are to open. */
-struct listening_port {
-    const struct object *gateway; /* one of Istio, by which the hosts are selected */
-    uint32_t number;
-    struct str bind;
-    uint64_t revision;          /* of the document that asks for it */
-    struct object_list derived; /* the Gateways of a listener of the Gateway API */
-};
-
-/* From the worst to the best. */
-enum listening_state {
-    LISTENING_NO_HOST,
-    LISTENING_AWAY,
-    LISTENING_BEHIND, /* the host lacks the revision */
-    LISTENING_LEFT_OUT,
-    LISTENING_NO_PORT,
-    LISTENING_PENDING, /* it lacks the revision, which is new */
-    LISTENING_OPEN,
-};
-
-struct listening {
-    enum listening_state state;
-    struct str why; /* it is not open */
-};
 
 /* What the documents of a derivation do not tell. All functions are required. */
 struct derive_facts {

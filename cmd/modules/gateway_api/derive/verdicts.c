@@ -205,7 +205,7 @@ static bool is_granted(const struct derivation *d, const struct object *from, st
 
     if (str_eq(verdict_namespace(from, to.ns), from->meta.ns))
         return true;
-    list = multimap_get(&d->grants, to.ns);
+    list = multimap_get(&d->state->grants, to.ns);
     for (size_t i = 0; i < list.count; i++) {
         const struct source *grant = list.items[i];
 

@@ -50,8 +50,6 @@ struct source {
 
 #define LEFT_OUT_REASON "its listeners, hostnames and matches multiply to more than agents can hold"
 
-double derivation_excess(const struct derivation *d); /* the sum of its routes; NULL has none */
-
 /* These return NULL if there is none. */
 const struct source *derivation_source(const struct derivation *d, enum kind_id kind, struct str ns,
                                        struct str name);

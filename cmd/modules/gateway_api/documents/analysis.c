@@ -1,10 +1,9 @@
-/* Documents of the Kubernetes Gateway API. The verdicts of cmd/modules/gateway_api/derive become findings at the
- * user's documents, and no finding names a derived one. */
-#include "mesh/analysis/parts.h"
+/* The verdicts of the derivation become findings at the user's documents. */
+#include "cmd/modules/gateway_api/documents/analysis.h"
 
 #include "cmd/modules/gateway_api/derive/sharing.h"
 #include "cmd/modules/gateway_api/derive/verdicts.h"
-#include "mesh/analysis/istio_conventions.h"
+#include "cmd/modules/gateway_api/documents/istio_conventions.h"
 #include "mesh/base/limits.h"
 #include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/virtual_service.h"
@@ -15,17 +14,6 @@
 static const struct source *source_of(const struct derivation *d, const struct object *o)
 {
     return d ? derivation_source(d, o->meta.kind->id, o->meta.ns, o->meta.name) : NULL;
-}
-
-void gateway_api_reword(const struct world *w, struct findings *f, struct finding *last)
-{
-    const struct derivation *d = w->index->derivation;
-
-    for (struct finding *x = last ? last->next : f->first; d && x; x = x->next) {
-        x->object = derivation_reword(d, x->object, f->arena);
-        x->detail = derivation_reword(d, x->detail, f->arena);
-        x->hint = derivation_reword(d, x->hint, f->arena);
-    }
 }
 
 /* A mesh without these kinds keeps all names, and so can hold the output of weft convert. */
@@ -141,7 +129,7 @@ static void check_rivals(struct world *w, const struct check *c, const struct gw
 static struct str serving_hint(const struct object_meta *m, struct arena *a)
 {
     const struct str label = arena_printf(a, "add label.%s = %.*s to any gateway of this namespace",
-                                          GWAPI_GATEWAY_LABEL, STR_ARG(m->name));
+                                          GATEWAY_NAME_LABEL, STR_ARG(m->name));
 
     if (m->name.n > GATEWAY_NAME_BYTES || !identity_label_ok(m->name))
         return label;
@@ -153,7 +141,7 @@ void gateway_api_check_gateway(struct world *w, const struct check *c, const str
 {
     const struct source *s = source_of(w->index->derivation, o);
     const struct gwapi_gateway *g = o->spec, *known = s ? s->object->spec : NULL;
-    struct label label = {STR(GWAPI_GATEWAY_LABEL), o->meta.name};
+    struct label label = {STR(GATEWAY_NAME_LABEL), o->meta.name};
     const struct labels labels = {.items = &label, .count = 1};
     const struct workload_query q = {.roles = ROLE_OF_GATEWAY, .ns = o->meta.ns, .labels = &labels};
 

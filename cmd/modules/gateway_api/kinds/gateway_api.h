@@ -14,9 +14,6 @@
 #define GWAPI_GROUP       "gateway.networking.k8s.io"
 #define GWAPI_ISTIO_GROUP "networking.istio.io" /* of ServiceEntry and Hostname */
 
-/* The label of the gateways that serve the Gateway of this name in their namespace. */
-#define GWAPI_GATEWAY_LABEL GWAPI_GROUP "/gateway-name"
-
 /* Kubernetes gives each namespace this label, with its name as the value. */
 #define GWAPI_NAMESPACE_LABEL "kubernetes.io/metadata.name"
 

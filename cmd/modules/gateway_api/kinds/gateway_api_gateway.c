@@ -221,7 +221,7 @@ static const struct field gateway_fields[] = {
     {"gatewayClassName", FIELD_STRING, SCHEMA_AT(gwapi_gateway, class_name), SCHEMA_BOUNDS(1, 253),
      .flags = FIELD_REQUIRED | FIELD_BOUNDED, GWAPI_FREE,
      .meaning = "Any name, such as istio; it chooses nothing. The gateways of the namespace whose "
-                "label " GWAPI_GATEWAY_LABEL " is the Gateway's name serve it."},
+                "label " GATEWAY_NAME_LABEL " is the Gateway's name serve it."},
     {"listeners", FIELD_MESSAGES, SCHEMA_LIST(gwapi_gateway, listeners),
      .message = &listener_schema, .most = 64, .flags = FIELD_REQUIRED, GWAPI_BY_KIND,
      .meaning = "One entry for each port and host."},

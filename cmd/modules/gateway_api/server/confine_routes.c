@@ -1,11 +1,11 @@
-/* What an editor may do with the documents of the Kubernetes Gateway API.
- *
- * A Gateway's allowedRoutes say who may attach, and a ReferenceGrant who may be called. What they
+/* A Gateway's allowedRoutes say who may attach, and a ReferenceGrant who may be called. What they
  * leave open is checked here: that a route takes no request from another team, that it leads
  * nowhere with the identity of others, and that a team cannot give its namespace an admitting
  * label. */
+#include "cmd/modules/gateway_api/server/confine_routes.h"
+
+#include "cmd/modules/gateway_api/derive/sharing.h"
 #include "cmd/modules/gateway_api/kinds/gateway_api.h"
-#include "cmd/server/auth/confine_parts.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/bounded.h"
 #include "mesh/catalog/host_grants.h"
@@ -76,7 +76,7 @@ static void refuse_conflict(const struct confine_review *r, const struct sharing
 static bool shares_gateway(const struct confine_review *r, const struct gwapi_parent *p,
                            const struct object *gateway)
 {
-    const struct labels named = {&(struct label){STR(GWAPI_GATEWAY_LABEL), p->name}, 1};
+    const struct labels named = {&(struct label){STR(GATEWAY_NAME_LABEL), p->name}, 1};
     const struct registry_workload *w;
 
     for (size_t i = 0; (w = registry_workload_each(r->editor->limits->server->registry, &i));) {
@@ -144,7 +144,7 @@ static bool is_host_of_istio(const struct confine_review *r, const struct gwapi_
     return false;
 }
 
-void review_check_hostnames(const struct confine_review *r)
+static void check_hostnames(const struct confine_review *r)
 {
     struct editor *e = r->editor;
     const struct derivation *stored = e->limits->derivation;
@@ -170,7 +170,7 @@ void review_check_hostnames(const struct confine_review *r)
 }
 
 /* A listener chooses by server name, so a lent certificate must gain no host of another team. */
-void review_check_certificate(const struct confine_review *r)
+static void check_certificate(const struct confine_review *r)
 {
     struct editor *e = r->editor;
     const struct object *stored = validate_index_find(e->limits->stored, &r->object->meta),
@@ -266,7 +266,7 @@ static const struct object *find_root_denial(const struct root_documents *d)
 }
 
 /* The policy replaces the mesh's TLS, so a service's agent no longer knows the gateway. */
-void review_check_backend_policy(struct confine_review *r)
+static void check_backend_policy(struct confine_review *r)
 {
     const struct gwapi_tls_policy *p = r->object->spec;
     struct arena *a = &r->editor->arena;
@@ -309,7 +309,7 @@ static void check_backend(const struct confine_review *r, const struct gwapi_bac
         require_own_service(r, "backendRef", service_host(r, b->name, b->ns));
 }
 
-void review_check_route(struct confine_review *r)
+static void check_route(struct confine_review *r)
 {
     const struct gwapi_route *route = r->object->spec;
     bool is_for_callers = false;
@@ -334,7 +334,7 @@ void review_check_route(struct confine_review *r)
                 check_backend(r, &rule->filters[k].mirror->backend, is_for_callers);
         }
     }
-    review_check_hostnames(r);
+    check_hostnames(r);
 }
 
 /* ---- the labels of a Namespace ---- */
@@ -360,7 +360,7 @@ static void check_labels(const struct confine_review *r, const struct labels *so
     }
 }
 
-void review_check_namespace(const struct confine_review *r, bool is_deleted)
+static void check_namespace(const struct confine_review *r, bool is_deleted)
 {
     static const struct labels none;
     const struct object *stored = validate_index_find(r->editor->limits->stored, &r->object->meta);
@@ -369,4 +369,42 @@ void review_check_namespace(const struct confine_review *r, bool is_deleted)
 
     check_labels(r, after, before, true);
     check_labels(r, before, after, false);
+}
+
+/* ---- the hooks ---- */
+
+bool confine_routes_may_edit(struct confine_review *r, bool is_deleted)
+{
+    const enum kind_id kind = r->object->meta.kind->id;
+    struct label name = {STR(GATEWAY_NAME_LABEL), r->object->meta.name};
+
+    if (kind == KIND_NAMESPACE)
+        check_namespace(r, is_deleted);
+    if (is_deleted)
+        return false;
+    if (kind == KIND_CREDENTIAL)
+        check_certificate(r);
+    else if (kind == KIND_KUBERNETES_GATEWAY)
+        review_check_gateway_hosts(r, &(struct labels){&name, 1});
+    else if (kind == KIND_BACKEND_TLS_POLICY)
+        check_backend_policy(r);
+    else if (kind_is_route(kind))
+        check_route(r);
+    /* A ReferenceGrant gives away only what is the namespace's. */
+    return kind == KIND_KUBERNETES_GATEWAY || kind == KIND_BACKEND_TLS_POLICY ||
+           kind == KIND_REFERENCE_GRANT || kind_is_route(kind);
+}
+
+void confine_routes_review_whole_host(const struct confine_review *r, struct str host)
+{
+    struct gwapi_route route = *(const struct gwapi_route *)r->object->spec;
+    struct object whole = *r->object;
+    struct confine_review review = *r;
+
+    route.hostnames = &host;
+    route.hostnames_count = 1;
+    route.rules_count = 0;
+    whole.spec = &route;
+    review.object = &whole;
+    check_hostnames(&review);
 }

@@ -1,5 +1,6 @@
 #include "cmd/modules/gateway_api/server/document_status.h"
 
+#include "cmd/modules/gateway_api/derive/status.h"
 #include "cmd/modules/gateway_api/derive/verdicts.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/publish.h"
@@ -116,9 +117,31 @@ struct node *document_status(const struct api *api, const struct map *elsewhere,
     const struct derive_facts facts = facts_of(&f);
     struct err reported; /* as a problem, when the change is published */
 
-    if (!derive_translates(m->kind) || publish_now(api->server->publish, &reported))
+    if (!m->kind->is_translated || publish_now(api->server->publish, &reported))
         return NULL;
     return derive_status(publish_derivation(api->server->publish), m, &facts, a);
+}
+
+/* Routes that an earlier release has stored, and that repeat too much to be served. */
+static void report_left_out(const struct derivation *d, struct problems *p)
+{
+    const struct source *s, *example = NULL;
+    size_t count = 0;
+    struct arena a;
+
+    for (size_t i = 0; (s = derivation_source_at(d, i)); i++) {
+        count += s->is_left_out;
+        example = s->is_left_out ? s : example;
+    }
+    if (!example)
+        return;
+    arena_init(&a);
+    problems_add(p, PROBLEM_ROUTE_SIZE,
+                 "%.*s is not served: " LEFT_OUT_REASON
+                 "; weft analyze lists all such routes (%zu): "
+                 "delete them, name one listener by sectionName, or use fewer hostnames",
+                 STR_ARG(object_label(&a, &example->object->meta)), count);
+    arena_done(&a);
 }
 
 void document_status_problems(const struct api *api, const struct map *elsewhere,
@@ -131,6 +154,7 @@ void document_status_problems(const struct api *api, const struct map *elsewhere
     size_t counts[DERIVE_GRADES] = {0};
     const struct source *s;
 
+    report_left_out(d, p);
     arena_init(&hosts);
     f.survey = listening_survey_new(api, elsewhere, &hosts);
     for (size_t i = 0; (s = derivation_source_at(d, i)); i++) {

@@ -1,7 +1,7 @@
 #include "cmd/modules/providers/server/admission.h"
 
+#include "cmd/modules/providers/documents/shared_issuers.h"
 #include "cmd/modules/providers/server/digest.h"
-#include "mesh/kinds/shared_issuers.h"
 
 #define SHOWN_BYTES 300u /* of a claim in the audit log and in the host's row */
 

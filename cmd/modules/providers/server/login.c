@@ -1,9 +1,9 @@
 #include "cmd/modules/providers/server/login.h"
 
+#include "cmd/modules/providers/documents/shared_issuers.h"
 #include "cmd/modules/providers/server/review.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
-#include "mesh/kinds/shared_issuers.h"
 
 #define NAME_BYTES  128u /* of the part behind the provider */
 #define SHOWN_BYTES 300u /* of a claim in a message */

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "cmd/modules/providers/documents/shared_issuers.h"
 #include "cmd/modules/providers/server/digest.h"
 #include "cmd/modules/providers/server/provider_rows.h"
 #include "cmd/modules/providers/server/review.h"
@@ -15,7 +16,6 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/kinds/kinds.h"
-#include "mesh/kinds/shared_issuers.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/resolver.h"

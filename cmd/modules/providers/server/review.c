@@ -1,9 +1,9 @@
 #include "cmd/modules/providers/server/review.h"
 
+#include "cmd/modules/providers/documents/shared_issuers.h"
 #include "cmd/modules/providers/server/digest.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/kinds/kinds.h"
-#include "mesh/kinds/shared_issuers.h"
 #include "mesh/os/log.h"
 #include "store/records/ledger.h"
 #include "store/records/operator_rows.h"

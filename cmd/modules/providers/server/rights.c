@@ -1,6 +1,6 @@
 #include "cmd/modules/providers/server/rights.h"
 
-#include "mesh/kinds/shared_issuers.h"
+#include "cmd/modules/providers/documents/shared_issuers.h"
 #include "mesh/schema/namespace_list.h"
 #include "store/records/operator_rows.h"
 

@@ -49,7 +49,7 @@ static struct node *common_labels(const struct planner *p, const struct node *fi
         while (g && (!is_chosen(p, g) || has_label(g, l)))
             g = g->next;
         /* An agent before release 0.8 does not have the label of its gateway's name. */
-        if (str_eq(l->key, STR(GWAPI_GATEWAY_LABEL)) && tree_has(first, "name", l->text))
+        if (str_eq(l->key, STR(GATEWAY_NAME_LABEL)) && tree_has(first, "name", l->text))
             continue;
         if (!g && (only.n == 0 || str_eq(l->key, only)))
             node_set(labels, l->key, node_string(p->a, l->text));

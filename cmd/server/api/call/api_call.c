@@ -3,12 +3,12 @@
 #include <assert.h>
 #include <string.h>
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/state/deferred_reply.h"
 #include "mesh/base/limits.h"
+#include "mesh/document/derivation.h"
 #include "store/records/revision.h"
 #include "store/store.h"
 

@@ -1,8 +1,8 @@
 #include "cmd/server/api/call/api_select.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/analysis/relations.h"
+#include "mesh/document/derivation.h"
 #include "mesh/kinds/gateway.h"
 
 /* Return the site that `site` names, or a selector with only that label; or nothing. */

@@ -8,8 +8,8 @@
  */
 #pragma once
 
-#include "cmd/modules/gateway_api/derive/status.h"
 #include "cmd/server/api/call/api_call.h"
+#include "mesh/catalog/listening_port.h"
 
 struct listening_survey;
 struct registry;

@@ -1,6 +1,5 @@
 #include "cmd/server/api/problems/route_problems.h"
 
-#include "cmd/modules/gateway_api/derive/verdicts.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
@@ -87,25 +86,4 @@ void route_problems(const struct catalog *c, struct problems *p)
         }
     }
     arena_done(&x.arena);
-}
-
-void route_problems_of_size(const struct derivation *d, struct problems *p)
-{
-    const struct source *s, *example = NULL;
-    size_t count = 0;
-    struct arena a;
-
-    for (size_t i = 0; (s = derivation_source_at(d, i)); i++) {
-        count += s->is_left_out;
-        example = s->is_left_out ? s : example;
-    }
-    if (!example)
-        return;
-    arena_init(&a);
-    problems_add(p, PROBLEM_ROUTE_SIZE,
-                 "%.*s is not served: " LEFT_OUT_REASON
-                 "; weft analyze lists all such routes (%zu): "
-                 "delete them, name one listener by sectionName, or use fewer hostnames",
-                 STR_ARG(object_label(&a, &example->object->meta)), count);
-    arena_done(&a);
 }

@@ -178,7 +178,6 @@ void server_problems(const struct api *api, const struct map *elsewhere, struct 
     check_own_certificate(api->server, p);
     check_releases(api->server, p);
     route_problems(publish_catalog(api->server->publish), p);
-    route_problems_of_size(publish_derivation(api->server->publish), p);
     role_problems(publish_catalog(api->server->publish), p);
     unsafe_documents_problems(api->unsafe_documents, p);
     site_problems(api, elsewhere, p);

@@ -1,6 +1,5 @@
 /* What the API says about single services: their description, those that every member may call, and
  * those that a host takes with it or loses when it leaves. */
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/explain/compiled_views.h"
@@ -14,6 +13,7 @@
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/trust_domains.h"
 #include "mesh/kinds/virtual_service.h"
@@ -144,7 +144,7 @@ static bool is_reference(const struct description *d, const struct object *route
     if (str_eq(kind, STR("Service")))
         return d->of.service && str_eq(name, d->of.name);
     for (size_t i = 0; str_eq(kind, STR("Gateway")) && i < d->of.instance_count; i++) {
-        const struct labels selector = {&(struct label){STR(GWAPI_GATEWAY_LABEL), name}, 1};
+        const struct labels selector = {&(struct label){STR(GATEWAY_NAME_LABEL), name}, 1};
 
         if (entitlement_selects_gateway(&d->of.instances[i]->service, d->of.ns, &selector))
             return true;
@@ -154,18 +154,11 @@ static bool is_reference(const struct description *d, const struct object *route
 
 static bool refers_to(const struct description *d, const struct object *o)
 {
-    const struct gwapi_route *r = o->spec;
+    const struct route_reference *r = o->meta.kind->route->references(o, &d->call->arena);
     bool refers = false;
 
-    for (size_t i = 0; i < r->parents_count; i++)
-        refers |= is_reference(d, o, r->parents[i].kind, r->parents[i].ns, r->parents[i].name);
-    for (size_t i = 0; i < r->rules_count; i++) {
-        for (size_t k = 0; k < r->rules[i].backends_count; k++) {
-            const struct gwapi_backend *b = &r->rules[i].backends[k];
-
-            refers |= is_reference(d, o, b->kind, b->ns, b->name);
-        }
-    }
+    for (; r; r = r->next)
+        refers |= r->role != ROUTE_MIRROR && is_reference(d, o, r->kind, r->ns, r->name);
     return refers;
 }
 
@@ -219,6 +212,14 @@ static void write_policy(const struct object *o, enum access_reach reach, struct
     write_sources(o->spec, w);
 }
 
+static void write_route_hosts(const struct object *route, struct json_writer *w)
+{
+    const struct str *hosts;
+    const size_t count = route->meta.kind->route->hosts(route, &hosts);
+
+    json_strs(w, "hosts", hosts, count);
+}
+
 static void write_documents(const struct description *d, struct json_writer *w)
 {
     size_t count;
@@ -241,9 +242,8 @@ static void write_documents(const struct description *d, struct json_writer *w)
         if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
             json_strs(w, "hosts", ((const struct virtual_service *)o->spec)->hosts,
                       ((const struct virtual_service *)o->spec)->hosts_count);
-        if (kind_is_route(o->meta.kind->id))
-            json_strs(w, "hosts", ((const struct gwapi_route *)o->spec)->hostnames,
-                      ((const struct gwapi_route *)o->spec)->hostnames_count);
+        if (o->meta.kind->route)
+            write_route_hosts(o, w);
         json_end(w);
     }
     json_end(w);

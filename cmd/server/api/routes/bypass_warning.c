@@ -1,6 +1,5 @@
 #include "cmd/server/api/routes/bypass_warning.h"
 
-#include "cmd/modules/gateway_api/kinds/gateway_api.h"
 #include "cmd/modules/traffic/server/bypass.h"
 #include "cmd/modules/traffic/server/history/history.h"
 #include "cmd/modules/traffic/server/traffic.h"
@@ -10,6 +9,7 @@
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/bounded.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/schema/by_address.h"
 #include "store/records/registry.h"
@@ -39,7 +39,7 @@ static void add_services(const struct catalog *all, const struct object *o, stru
                          struct map *routed)
 {
     const struct virtual_service *vs = o->spec;
-    const struct gwapi_route *route = o->spec;
+    const struct route_hooks *route = o->meta.kind->route;
 
     if (is_routing_service(o))
         add_service(all, o->meta.name, o->meta.ns, a, routed);
@@ -47,11 +47,9 @@ static void add_services(const struct catalog *all, const struct object *o, stru
         for (size_t i = 0; i < vs->hosts_count; i++)
             add_service(all, vs->hosts[i], o->meta.ns, a, routed);
     }
-    for (size_t i = 0; kind_is_route(o->meta.kind->id) && i < route->parents_count; i++) {
-        const struct gwapi_parent *p = &route->parents[i];
-
-        if (gwapi_parent_is_service(p))
-            add_service(all, p->name, p->ns.n ? p->ns : o->meta.ns, a, routed);
+    for (const struct route_reference *r = route ? route->references(o, a) : NULL; r; r = r->next) {
+        if (r->role == ROUTE_PARENT && !str_eq(r->kind, STR("Gateway")))
+            add_service(all, r->name, r->ns, a, routed);
     }
 }
 

@@ -1,9 +1,9 @@
 #include "cmd/server/api/routes/drain_effects.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/modules/traffic/server/bypass.h"
 #include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/publish/publish.h"
+#include "mesh/document/derivation.h"
 
 struct route_needs drain_effects_needs(struct api_call *c, const struct instance_choice *choice)
 {

@@ -12,11 +12,11 @@
  * has had work.
  *
  * SEEDS=N in the environment runs more seeds. */
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/server/explain/compiled_views.h"
 #include "cmd/server/explain/explain.h"
 #include "mesh/base/bounded.h"
 #include "mesh/compile/compile.h"
+#include "mesh/document/derivation.h"
 #include "test/unit/fixtures/random_document.h"
 #include "test/unit/fixtures/team_world.h"
 
@@ -273,7 +273,7 @@ static const char *generate(struct mesh *t, const struct kind *k, struct str ns)
     struct buf text;
     struct str made;
 
-    g->table = kind_is_gateway_api(k->id)      ? route_words
+    g->table = k->is_translated                ? route_words
                : k->id == KIND_GATEWAY         ? gateway_words
                : k->id == KIND_VIRTUAL_SERVICE ? service_route_words
                                                : words;

@@ -1,8 +1,8 @@
 /* Which changes of a site let requests avoid a policy. */
 #include "mesh/analysis/validate_set.h"
 
-#include "cmd/modules/gateway_api/derive/derive.h"
 #include "mesh/document/copy.h"
+#include "mesh/document/derivation.h"
 #include "test/unit/fixtures/doc_world.h"
 
 #define SERVER(port, hosts)                                                                        \

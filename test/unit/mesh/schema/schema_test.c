@@ -45,11 +45,13 @@ static void check_schema(const struct schema *s, unsigned depth)
 
 TEST(every_row_of_every_table_is_complete)
 {
+    CHECK(kind_at(KIND_COUNT - 1));
     for (size_t i = 0; kind_at(i); i++) {
         CHECK_INT(kind_at(i)->id, i);
         CHECK(kind_get((enum kind_id)i) == kind_at(i));
         CHECK(kind_at(i)->meaning && kind_at(i)->meaning[strlen(kind_at(i)->meaning) - 1] == '.');
         CHECK((kind_at(i)->spec != NULL) == (kind_at(i)->validate != NULL));
+        CHECK((kind_at(i)->route != NULL) == kind_is_route(kind_at(i)->id));
         if (kind_at(i)->spec)
             check_schema(kind_at(i)->spec, 0);
     }

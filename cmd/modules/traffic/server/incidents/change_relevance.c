@@ -274,7 +274,7 @@ static bool concerns_rule(const struct relevance *c, const struct object *o)
 
 static bool is_fronted_by(const struct relevance *c, struct str ns, struct str name)
 {
-    return selects(c, ns, &(struct labels){&(struct label){STR(GWAPI_GATEWAY_LABEL), name}, 1},
+    return selects(c, ns, &(struct labels){&(struct label){STR(GATEWAY_NAME_LABEL), name}, 1},
                    FRONTS);
 }
 

@@ -413,7 +413,7 @@ static bool apply_one(struct teams *t, const struct kind *k, struct buf *text)
 {
     struct random_documents *g = &t->random;
 
-    g->table = kind_is_gateway_api(k->id) ? route_words : words;
+    g->table = k->is_translated ? route_words : words;
     for (unsigned i = 0; i < (is_for_admins(k) ? ATTEMPTS / 20 : ATTEMPTS); i++) {
         struct str ns = random_word(g, "shop shop shop shop shop shop default bank istio-system"),
                    name = random_word(g, k->id == KIND_WORKLOAD_GROUP ? "web web cart" : NAMES);

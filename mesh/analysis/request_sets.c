@@ -1,32 +1,8 @@
-#include "cmd/modules/gateway_api/derive/request_sets.h"
+#include "mesh/analysis/request_sets.h"
 
-#include "cmd/modules/gateway_api/derive/parts.h"
 #include "mesh/base/array.h"
+#include "mesh/kinds/module.h"
 #include "mesh/kinds/virtual_service.h"
-
-#define RANKS 5
-
-/* Those before SUBJECT_CALLER are properties of a request. */
-enum subject { SUBJECT_HEADER, SUBJECT_QUERY, SUBJECT_ABSENT_HEADER, SUBJECT_CALLER };
-
-struct condition {
-    enum subject subject;
-    struct str name;
-    enum match_kind kind;
-    struct str text;
-    const struct condition *next;
-};
-
-struct request_set {
-    const struct object *document;
-    enum match_kind kind; /* of the path: MATCH_EXACT, MATCH_PREFIX or MATCH_REGEX */
-    struct str path;      /* as written */
-    struct str start;     /* of every path in the set */
-    bool ignores_case;
-    const struct condition *conditions;
-    size_t condition_count;
-    int64_t ranks[RANKS]; /* the first that differs decides, and the higher takes precedence */
-};
 
 /* ---- paths ---- */
 
@@ -89,7 +65,7 @@ static void read_regex(struct request_set *s, struct arena *a)
         s->kind = MATCH_PREFIX;
 }
 
-static void add_set(struct request_sets *all, struct request_set s)
+void request_sets_push(struct request_sets *all, struct request_set s)
 {
     if (s.kind == MATCH_REGEX)
         read_regex(&s, &all->arena);
@@ -100,12 +76,12 @@ static void add_set(struct request_sets *all, struct request_set s)
 
 /* ---- other conditions ---- */
 
-static bool has_same_subject(const struct condition *a, const struct condition *b)
+static bool has_same_subject(const struct request_condition *a, const struct request_condition *b)
 {
     return a->subject == b->subject && str_eq(a->name, b->name);
 }
 
-static void add_condition(struct request_set *s, struct arena *a, struct condition c)
+void request_set_require(struct request_set *s, struct arena *a, struct request_condition c)
 {
     if (c.kind == MATCH_ANY)
         return;
@@ -116,92 +92,23 @@ static void add_condition(struct request_set *s, struct arena *a, struct conditi
     s->condition_count++;
 }
 
-static void add_exact(struct request_set *s, struct arena *a, enum subject subject, struct str name,
-                      struct str text)
+void request_set_require_exact(struct request_set *s, struct arena *a, enum request_subject subject,
+                               struct str name, struct str text)
 {
     if (text.n > 0)
-        add_condition(s, a, (struct condition){subject, name, MATCH_EXACT, text, NULL});
-}
-
-/* ---- routes of the Gateway API ---- */
-
-/* Of several with one name the first counts. Returns how many do. */
-static int64_t add_values(struct request_set *s, struct arena *a, enum subject subject,
-                          const struct gwapi_value_match *list, size_t count)
-{
-    struct map seen = {0};
-    int64_t added = 0;
-
-    for (size_t i = 0; i < count; i++) {
-        const struct str name =
-            subject == SUBJECT_HEADER ? arena_lower(a, list[i].name) : list[i].name;
-        const enum match_kind kind = list[i].type == GWAPI_REGEX ? MATCH_REGEX : MATCH_EXACT;
-
-        if (map_put(&seen, name, s))
-            continue;
-        add_condition(s, a, (struct condition){subject, name, kind, list[i].value, NULL});
-        added++;
-    }
-    map_done(&seen);
-    return added;
-}
-
-/* The ranks are those by which output.c sorts. */
-static void add_route_match(struct request_sets *all, const struct object *route,
-                            const struct gwapi_match *m)
-{
-    struct arena *a = &all->arena;
-    const struct gwapi_path_match path = translate_path(a, m);
-    const struct rule_rank rank = translate_rank(path);
-    struct request_set s = {.document = route, .path = path.value, .start = path.value};
-
-    add_exact(&s, a, SUBJECT_HEADER, STR(":method"), m->method);
-    s.ranks[0] = -(int64_t)rank.path;
-    s.ranks[1] = (int64_t)rank.path_bytes;
-    s.ranks[2] = m->method.n > 0;
-    s.ranks[3] = add_values(&s, a, SUBJECT_HEADER, m->headers, m->headers_count);
-    if (translate_implies_grpc(route, m)) {
-        add_condition(&s, a,
-                      (struct condition){SUBJECT_HEADER, STR("content-type"), MATCH_PREFIX,
-                                         STR(GRPC_CONTENT_TYPE), NULL});
-        s.ranks[3]++;
-    }
-    s.ranks[4] = add_values(&s, a, SUBJECT_QUERY, m->query_params, m->query_params_count);
-    s.kind = rank.path == PATH_IS_REGEX ? MATCH_REGEX : MATCH_EXACT;
-    if (rank.path == PATH_IS_PREFIX || rank.path == PATH_IS_ANY) {
-        s.start = actions_stem(path.value);
-        if (s.start.n > 0 && !m->grpc)
-            add_set(all, s);
-        s.kind = MATCH_PREFIX;
-        s.start = arena_printf(a, "%.*s/", STR_ARG(s.start));
-    }
-    add_set(all, s);
-}
-
-static void add_route(struct request_sets *all, const struct object *o)
-{
-    static const struct gwapi_match any_request;
-    const struct gwapi_route *route = o->spec;
-
-    if (route->rules_count == 0)
-        add_route_match(all, o, &any_request);
-    for (size_t i = 0; i < route->rules_count; i++) {
-        const struct gwapi_rule *r = &route->rules[i];
-
-        for (size_t k = 0; k < MAX(r->matches_count, 1); k++)
-            add_route_match(all, o, r->matches_count ? &r->matches[k] : &any_request);
-    }
+        request_set_require(s, a,
+                            (struct request_condition){subject, name, MATCH_EXACT, text, NULL});
 }
 
 /* ---- VirtualServices ---- */
 
-static void add_string(struct request_set *s, struct arena *a, enum subject subject,
+static void add_string(struct request_set *s, struct arena *a, enum request_subject subject,
                        struct str name, const struct match_string *m)
 {
-    add_condition(s, a, (struct condition){subject, name, m->kind, m->text, NULL});
+    request_set_require(s, a, (struct request_condition){subject, name, m->kind, m->text, NULL});
 }
 
-static void add_named(struct request_set *s, struct arena *a, enum subject subject,
+static void add_named(struct request_set *s, struct arena *a, enum request_subject subject,
                       const struct named_match *list, size_t count)
 {
     for (size_t i = 0; i < count; i++)
@@ -217,16 +124,18 @@ static void add_callers(struct request_set *s, struct arena *a, const struct htt
         buf_printf(&gateways, "%.*s,", STR_ARG(m->gateways[i]));
     /* As a pattern, because two different lists may have a gateway in common. */
     if (gateways.n > 0)
-        add_condition(s, a,
-                      (struct condition){SUBJECT_CALLER, STR(":gateways"), MATCH_REGEX,
-                                         arena_str(a, buf_str(&gateways)), NULL});
+        request_set_require(s, a,
+                            (struct request_condition){SUBJECT_CALLER, STR(":gateways"),
+                                                       MATCH_REGEX,
+                                                       arena_str(a, buf_str(&gateways)), NULL});
     buf_done(&gateways);
     if (m->port)
-        add_exact(s, a, SUBJECT_CALLER, STR(":port"), arena_printf(a, "%u", m->port));
-    add_exact(s, a, SUBJECT_CALLER, STR(":namespace"), m->source_namespace);
+        request_set_require_exact(s, a, SUBJECT_CALLER, STR(":port"),
+                                  arena_printf(a, "%u", m->port));
+    request_set_require_exact(s, a, SUBJECT_CALLER, STR(":namespace"), m->source_namespace);
     for (size_t i = 0; i < m->source_labels.count; i++)
-        add_exact(s, a, SUBJECT_CALLER, m->source_labels.items[i].key,
-                  m->source_labels.items[i].value);
+        request_set_require_exact(s, a, SUBJECT_CALLER, m->source_labels.items[i].key,
+                                  m->source_labels.items[i].value);
 }
 
 /* A gateway puts the rules for all requests last, and otherwise those of older documents first. */
@@ -249,7 +158,7 @@ static void add_rule_match(struct request_sets *all, struct request_set s,
     add_named(&s, a, SUBJECT_ABSENT_HEADER, m->without_headers, m->without_headers_count);
     s.ranks[0] = !has_any_path || s.condition_count > 0 || rule->delegate;
     add_callers(&s, a, m);
-    add_set(all, s);
+    request_sets_push(all, s);
 }
 
 static void add_virtual_service(struct request_sets *all, const struct object *o,
@@ -269,10 +178,12 @@ static void add_virtual_service(struct request_sets *all, const struct object *o
 
 void request_sets_add(struct request_sets *all, const struct object *document, int64_t created_ms)
 {
+    const struct route_hooks *route = document->meta.kind->route;
+
     if (document->meta.kind->id == KIND_VIRTUAL_SERVICE)
         add_virtual_service(all, document, created_ms);
-    else if (route_is_http(document))
-        add_route(all, document);
+    else if (route && route->add_requests)
+        route->add_requests(all, document);
 }
 
 void request_sets_done(struct request_sets *all)
@@ -304,8 +215,8 @@ static bool is_within(const struct request_set *inner, const struct request_set 
 {
     if (!has_path_within(inner, outer))
         return false;
-    for (const struct condition *c = outer->conditions; c; c = c->next) {
-        const struct condition *d = inner->conditions;
+    for (const struct request_condition *c = outer->conditions; c; c = c->next) {
+        const struct request_condition *d = inner->conditions;
 
         while (d && !(has_same_subject(c, d) && c->kind == d->kind && str_eq(c->text, d->text)))
             d = d->next;
@@ -326,8 +237,8 @@ static bool overlaps(const struct request_set *a, const struct request_set *b)
 {
     if (!reaches(a, b) && !reaches(b, a))
         return false;
-    for (const struct condition *c = a->conditions; c; c = c->next) {
-        for (const struct condition *d = b->conditions; d; d = d->next) {
+    for (const struct request_condition *c = a->conditions; c; c = c->next) {
+        for (const struct request_condition *d = b->conditions; d; d = d->next) {
             if (has_same_subject(c, d) && c->subject != SUBJECT_ABSENT_HEADER &&
                 c->kind == MATCH_EXACT && d->kind == MATCH_EXACT &&
                 !str_eq_nocase(c->text, d->text))
@@ -341,7 +252,7 @@ static int compare_ranks(const struct request_set *a, const struct request_set *
 {
     size_t i = 0;
 
-    while (i + 1 < RANKS && a->ranks[i] == b->ranks[i])
+    while (i + 1 < REQUEST_RANKS && a->ranks[i] == b->ranks[i])
         i++;
     return (a->ranks[i] > b->ranks[i]) - (a->ranks[i] < b->ranks[i]);
 }

@@ -1,4 +1,4 @@
-#include "cmd/server/api/routes/export_routes.h"
+#include "cmd/modules/kubernetes/server/export_routes.h"
 
 #include "cmd/modules/gateway_api/derive/nodes.h"
 #include "cmd/modules/gateway_api/derive/references.h"

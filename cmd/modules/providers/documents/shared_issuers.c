@@ -1,4 +1,4 @@
-#include "mesh/kinds/shared_issuers.h"
+#include "cmd/modules/providers/documents/shared_issuers.h"
 
 #include "mesh/kinds/check.h"
 

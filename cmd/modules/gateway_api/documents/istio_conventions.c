@@ -1,4 +1,4 @@
-#include "mesh/analysis/istio_conventions.h"
+#include "cmd/modules/gateway_api/documents/istio_conventions.h"
 
 #include "cmd/modules/gateway_api/derive/references.h"
 #include "mesh/catalog/parts.h"
@@ -64,4 +64,49 @@ bool istio_conventions_check_entry(struct world *w, const struct check *c,
     if (route->meta.kind->id == KIND_TLS_ROUTE && gwapi_parent_is_entry(p))
         check_server_names(w, c, route->spec, hosts, count);
     return count > 0;
+}
+
+/* Istio gives these labels to the pods of a Gateway. */
+static bool is_label_of_pods(const struct object *gateway, const struct label *l)
+{
+    const struct gwapi_gateway *g = gateway->spec;
+    const struct labels one = {&(struct label){l->key, l->value}, 1};
+
+    return labels_match(&gateway->meta.labels, &one) ||
+           labels_match(&g->infrastructure.labels, &one) ||
+           (str_has_word(STR("istio.io/gateway-name " GATEWAY_NAME_LABEL), l->key) &&
+            str_eq(l->value, gateway->meta.name));
+}
+
+/* Return a Gateway whose pods the query would select in a cluster, if hosts serve it; or NULL. */
+static const struct object *find_labelled_gateway(struct world *w, struct workload_query q)
+{
+    struct multimap_list all = world_of_kind(w, KIND_KUBERNETES_GATEWAY);
+
+    for (const struct object *o; world_may_search(w, 1) && (o = pop_last(&all));) {
+        const struct labels name = {&(struct label){STR(GATEWAY_NAME_LABEL), o->meta.name}, 1};
+        size_t i = 0;
+
+        while (i < q.labels->count && is_label_of_pods(o, &q.labels->items[i]))
+            i++;
+        if (i == q.labels->count && (q.ns.n == 0 || str_eq(q.ns, o->meta.ns)) &&
+            workloads_first(w, (struct workload_query){
+                                   .roles = ROLE_OF_GATEWAY, .ns = o->meta.ns, .labels = &name}))
+            return o;
+    }
+    return NULL;
+}
+
+bool istio_conventions_check_selector(struct world *w, const struct check *c,
+                                      const struct workload_query *q, const struct node *at)
+{
+    const struct object *gateway = find_labelled_gateway(w, *q);
+
+    if (gateway)
+        UNSAFE(c, FIND_NO_WORKLOAD, at,
+               "the hosts of %.*s do not get its labels, so nothing is selected",
+               STR_ARG(object_label(&w->scratch, &gateway->meta)))
+            ->hint = arena_printf(c->f->arena, "select the label " GATEWAY_NAME_LABEL ": %.*s",
+                                  STR_ARG(gateway->meta.name));
+    return gateway != NULL;
 }
