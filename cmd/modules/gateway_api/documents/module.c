@@ -4,9 +4,9 @@
 
 #include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/modules/gateway_api/documents/analysis.h"
+#include "cmd/modules/gateway_api/documents/backend_tls.h"
 #include "cmd/modules/gateway_api/documents/istio_conventions.h"
 #include "cmd/modules/gateway_api/documents/routes.h"
-#include "mesh/analysis/backend_tls.h"
 
 /* clang-format off */
 #define GATEWAY_API GWAPI_GROUP, {"v1", "v1beta1", "v1alpha3", "v1alpha2"}

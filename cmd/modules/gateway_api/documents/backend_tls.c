@@ -1,4 +1,4 @@
-#include "mesh/analysis/backend_tls.h"
+#include "cmd/modules/gateway_api/documents/backend_tls.h"
 
 #include "cmd/modules/gateway_api/derive/backend_tls.h"
 #include "cmd/modules/gateway_api/derive/references.h"
