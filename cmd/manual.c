@@ -13,10 +13,10 @@
 #define PAGE_MAX 64
 #define FACT_MAX 1024
 
-static const struct settings_file *const settings[] = {&server_ini, &agent_ini, &services_ini};
-
 const struct settings_file *manual_settings_at(size_t i)
 {
+    const struct settings_file *const settings[] = {server_ini(), &agent_ini, &services_ini};
+
     return i < COUNT(settings) ? settings[i] : NULL;
 }
 
@@ -293,10 +293,10 @@ static void main_page(void)
     for (size_t i = 0; i < COUNT(files); i++)
         tagged(files[i].tag, files[i].sentence);
     printf(".SH SEE ALSO\n");
-    for (size_t i = 0; i < COUNT(settings); i++) {
+    for (size_t i = 0; manual_settings_at(i); i++) {
         printf(".BR ");
-        text(str_from(settings[i]->page), false);
-        printf(" (5)%s\n", i + 1 < COUNT(settings) ? "," : "");
+        text(str_from(manual_settings_at(i)->page), false);
+        printf(" (5)%s\n", manual_settings_at(i + 1) ? "," : "");
     }
 }
 
@@ -312,8 +312,8 @@ void manual_list(FILE *to)
         page_name(c, name);
         fprintf(to, "%s.1\n", name);
     }
-    for (size_t i = 0; i < COUNT(settings); i++)
-        fprintf(to, "%s.5\n", settings[i]->page);
+    for (size_t i = 0; manual_settings_at(i); i++)
+        fprintf(to, "%s.5\n", manual_settings_at(i)->page);
 }
 
 int manual_run(const struct args *a)
@@ -332,9 +332,9 @@ int manual_run(const struct args *a)
         main_page();
         return EXIT_DONE;
     }
-    for (size_t i = 0; i < COUNT(settings); i++) {
-        if (str_eq(want, str_from(settings[i]->page))) {
-            settings_page(settings[i]);
+    for (size_t i = 0; manual_settings_at(i); i++) {
+        if (str_eq(want, str_from(manual_settings_at(i)->page))) {
+            settings_page(manual_settings_at(i));
             return EXIT_DONE;
         }
     }

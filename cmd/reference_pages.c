@@ -12,6 +12,7 @@
 #include "cmd/manual.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_reference.h"
+#include "mesh/base/mem.h"
 #include "mesh/document/settings.h"
 #include "mesh/format/markdown.h"
 #include "mesh/kinds/kinds.h"
@@ -225,8 +226,11 @@ static void kind_page(const struct kind *k, const char *dir, const char *path, s
 
 static void api_page(struct buf *out)
 {
+    struct api_route *routes = api_routes_new();
+
     buf_adds(out, "# API routes\n\n[The API](http-api.md) describes roles, formats and errors.\n");
-    api_reference(api_routes, out);
+    api_reference(routes, out);
+    mem_free(routes);
     admin_reference(out);
     buf_adds(out, "\nWritten by `make reference` from the tables of routes.\n");
 }
@@ -244,7 +248,10 @@ static void problems_page(struct buf *out)
 
 static void server_openapi(struct buf *out)
 {
-    api_write_openapi(api_routes, out);
+    struct api_route *routes = api_routes_new();
+
+    api_write_openapi(routes, out);
+    mem_free(routes);
     buf_addc(out, '\n');
 }
 

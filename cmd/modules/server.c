@@ -13,3 +13,5 @@
 MODULES(DECLARATIONS)
 
 const struct server_module *const server_modules[] = {MODULES(ADDRESSES) NULL};
+
+_Static_assert(COUNT(server_modules) <= SERVER_MODULES_MAX + 1, "raise SERVER_MODULES_MAX");

@@ -18,7 +18,6 @@
 #include "cmd/server/auth/local_user.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/own_certificate.h"
-#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/ownership.h"
 #include "cmd/server/offline/passphrase.h"
@@ -28,7 +27,7 @@
 #include "cmd/server/server_parts.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/session/steering.h"
-#include "cmd/modules/acme/server/acme_settings.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/storage/storage_commands.h"
 #include "mesh/base/backoff.h"
@@ -318,13 +317,8 @@ static int set_agent_port(void *server, bool is_open, struct err *err)
         return -1;
     serve_set_listener(s->tls_face, fd);
     if (!is_open)
-        envoys_disconnect(s->parts.api.envoys, "this server is cut off");
+        agentless_disconnect(&s->state, "this server is cut off");
     return 0;
-}
-
-static size_t count_envoys(void *server)
-{
-    return envoys_count(((const struct server *)server)->parts.api.envoys);
 }
 
 static bool is_superseded(void *server)
@@ -351,15 +345,15 @@ static int open_faces(struct server *s, struct err *err)
     if (fd < 0)
         return -1;
     o.connections_max = CONNECTIONS;
-    o.handle = api_handle_with_console;
-    o.body_limit = api_body_limit_with_console;
-    o.on_http2 = api_accept_http2;
+    o.handle = s->parts.api.port.handle;
+    o.body_limit = s->parts.api.port.body_limit;
+    o.on_http2 = s->parts.api.port.on_http2;
     s->tls_face = serve_new(s->state.loop, fd, &o, err);
     s->lapses = s->tls_face ? lapses_new(&s->state, s->unix_face, s->tls_face, err) : NULL;
     if (!s->lapses)
         return -1;
     s->steering = steering_new(
-        &s->state, &(struct steering_options){set_agent_port, count_envoys, is_superseded, s});
+        &s->state, &(struct steering_options){set_agent_port, is_superseded, s});
     s->tickets = tls_tickets_new();
     if (use_own(s, err))
         return -1;
@@ -440,10 +434,8 @@ static void serve_until_stopped(struct server *s, int signal_fd)
 
 static bool runs_hooks(const struct server_settings *s)
 {
-    for (const struct settings_section *x = s->sections; x; x = x->next) {
-        const struct acme_zone *zone = x->type->schema == &acme_zone_schema ? x->values : NULL;
-
-        if (zone && (zone->program || zone->lexicon))
+    for (const struct server_module *const *m = server_modules; *m; m++) {
+        if ((*m)->runs_programs && (*m)->runs_programs(s))
             return true;
     }
     return s->backup_command != NULL;

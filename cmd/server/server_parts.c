@@ -1,13 +1,5 @@
 #include "cmd/server/server_parts.h"
 
-#include "cmd/modules/acme/server/acme.h"
-#include "cmd/modules/console/common/gate.h"
-#include "cmd/modules/deploy/server/deploy_turns.h"
-#include "cmd/modules/envoy/server/envoys.h"
-#include "cmd/modules/gossip/server/gossip_zones.h"
-#include "cmd/modules/providers/server/providers.h"
-#include "cmd/modules/traffic/server/traffic.h"
-#include "cmd/modules/workload/server/jwt_signer.h"
 #include "cmd/server/api/dispatch/dispatch.h"
 #include "cmd/server/api/dispatch/forward.h"
 #include "cmd/server/api/dispatch/operation.h"
@@ -35,10 +27,12 @@
 #include "cmd/server/state/audit_stream.h"
 #include "cmd/server/state/audit_trim.h"
 #include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/upkeep/authority_renewal.h"
 #include "cmd/server/upkeep/daily_backup.h"
 #include "cmd/server/upkeep/key_holders.h"
+#include "mesh/base/mem.h"
 
 static int open_settings(struct server_parts *p, struct err *err)
 {
@@ -60,7 +54,7 @@ static void follow_role(struct store_observer *o)
     struct server_state *s = p->state;
 
     if (store_is_writer(s->store) && s->jobs.is_follower)
-        deploy_turns_restart(p->api.deploy_turns, loop_now_ms(s->loop));
+        SERVER_MODULES_CALL(on_event, s, &(struct server_event){.type = SERVER_BECAME_WRITER});
     jobs_set_writer(&s->jobs, store_is_writer(s->store));
 }
 
@@ -78,7 +72,8 @@ int server_parts_open(struct server_parts *p, struct err *err)
     struct server_state *s = p->state;
     struct api *api = &p->api;
 
-    api->routes = api_routes;
+    api->routes = api_routes_new();
+    api->port = (struct api_port){.handle = api_handle, .body_limit = api_body_limit};
     jobs_set_writer(&s->jobs, store_is_writer(s->store));
     s->peers = peers_new(s);
     storage_link(api->storage);
@@ -100,8 +95,7 @@ int server_parts_open(struct server_parts *p, struct err *err)
         return -1;
     s->activity = activity_new(s);
     s->throttle = throttle_new();
-    s->providers = providers_new(s, err);
-    s->sessions = s->providers ? sessions_new(s, err) : NULL;
+    s->sessions = sessions_new(s, err);
     if (!s->sessions)
         return -1;
     hold_set_examiner(s, kept_rules_examine);
@@ -109,11 +103,8 @@ int server_parts_open(struct server_parts *p, struct err *err)
     api_add_drain_route(api, &p->drain_route);
     api->forwarding = forwarding_new(api, api_handle);
     api->peer_query_route = peer_query_route_new(api);
-    api->gossip_zones = gossip_zones_new(s, err);
-    if (!api->gossip_zones)
-        return -1;
     /* An agent learns first whom to refuse. */
-    api->ejections = ejections_new(s, api->gossip_zones, err);
+    api->ejections = ejections_new(s, err);
     if (!api->ejections)
         return -1;
     membership_add_handler(s, &p->membership);
@@ -121,23 +112,13 @@ int server_parts_open(struct server_parts *p, struct err *err)
     api->member_callers = member_callers_new(s);
     api->questions = questions_new(s);
     api->renewals = renewal_queue_new(s);
-    api->traffic = traffic_new(s, api->questions);
-    api->deploy_turns = deploy_turns_new(loop_now_ms(s->loop));
-    api->gate = gate_new(s->loop, true);
-    gate_observe(api->gate, api_audit_sign_in, api);
-    api->envoys = envoys_new(s, err);
-    if (!api->envoys)
-        return -1;
-    api->rotation =
-        rotation_new(s, &(struct rotation_options){api->envoys, p->certify, p->arg}, err);
-    api->jwt_signer = api->rotation ? jwt_signer_new(s, err) : NULL;
-    if (!api->jwt_signer)
+    api->rotation = rotation_new(s, &(struct rotation_options){p->certify, p->arg}, err);
+    if (!api->rotation)
         return -1;
     p->authority_renewal = authority_renewal_new(s);
     s->key_holders = key_holders_new(s, api->rotation);
     api->daily_backup = daily_backup_new(s, err);
-    api->acme = api->daily_backup ? acme_new(s, err) : NULL;
-    if (!api->acme)
+    if (!api->daily_backup || server_modules_open(s, api, err))
         return -1;
     api->unsafe_documents = unsafe_documents_new(s);
     api->change_log = change_log_new(s);
@@ -168,7 +149,7 @@ void server_parts_close(struct server_parts *p)
         presence_save(s->presences);
     if (s->sessions)
         sessions_close_all(s);
-    envoys_free(api->envoys);
+    agentless_disconnect(s, "the server stops");
     api_watches_free(api->watches);
     p->close_listeners(p->arg);
     operation_end_watches(api);
@@ -178,23 +159,17 @@ void server_parts_close(struct server_parts *p)
     unsafe_documents_free(api->unsafe_documents);
     forwarding_free(api->forwarding);
     peer_query_route_free(api->peer_query_route);
-    acme_free(api->acme);
+    server_modules_close(s);
     daily_backup_free(api->daily_backup);
     key_holders_free(s->key_holders);
     authority_renewal_free(p->authority_renewal);
-    jwt_signer_free(api->jwt_signer);
     rotation_free(api->rotation);
     renewal_queue_free(api->renewals);
-    gate_free(api->gate);
-    traffic_free(api->traffic);
-    deploy_turns_free(api->deploy_turns);
     questions_free(api->questions);
     member_callers_free(api->member_callers);
     plain_callers_free(api->plain_callers);
     ejections_free(api->ejections);
-    gossip_zones_free(api->gossip_zones);
     sessions_free(s->sessions);
-    providers_free(s->providers);
     throttle_free(s->throttle);
     activity_free(s->activity);
     audit_stream_free(p->audit_stream);
@@ -202,4 +177,5 @@ void server_parts_close(struct server_parts *p)
     presence_free(s->presences);
     publish_free(s->publish);
     peers_free(s->peers);
+    mem_free(api->routes);
 }

@@ -280,6 +280,9 @@ struct str registry_name_path(struct arena *a, struct str name); /* key that mak
 struct str registry_machine_path(struct arena *a, struct str machine); /* see ledger_machine.c */
 struct str registry_pin_path(struct arena *a, struct str pin);   /* key -> id of the host */
 struct str registry_workloads_path(struct arena *a, struct str host);
+struct str registry_agentless_path(struct arena *a, struct str host_id); /* the row goes with its host */
+/* Has a server ever configured a proxy of this host, in place of an agent? */
+bool registry_is_agentless(struct store *s, struct str host_id);
 /* Adds to the n grants at `out`, which has room for all, those of `more` that are new; how many there
  * are then. */
 size_t registry_join_grants(struct registry_grant *out, size_t n, const struct registry_grant *more,

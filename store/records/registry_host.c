@@ -8,7 +8,6 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
-#include "cmd/modules/envoy/server/envoy_rows.h"
 
 #define NAME_BYTES 253u
 
@@ -328,7 +327,7 @@ void registry_delete_host_rows(struct store_txn *t, const struct registry_host *
     store_txn_delete(t, registry_name_path(&t->arena, h->name));
     store_txn_delete(t, registry_pin_path(&t->arena, h->pin));
     store_txn_delete(t, registry_workloads_path(&t->arena, h->id));
-    store_txn_delete(t, envoy_row_path(&t->arena, h->id));
+    store_txn_delete(t, registry_agentless_path(&t->arena, h->id));
     if (h->token.n > 0)
         store_txn_delete(t, ledger_spent_path(&t->arena, h->token, h->pin));
     if (h->machine.n > 0 && h->state == REGISTRY_EJECTED) /* else see ledger_machine_sweep() */

@@ -7,6 +7,7 @@
  *     /reg/workloads/ID        all that a host offers, so that a registration is one put
  *     /reg/vip/NS/FQDN         both virtual addresses of a name
  *     /reg/vip4/A /reg/vip6/A  {"ns", "name"}: one name per address
+ *     /envoy/ID                what servers remember of a host whose proxy they configure
  *     /running                 {"ms"}: the clock of the member unused_ms in services and addresses
  */
 #include "store/records/registry_parts.h"
@@ -49,6 +50,27 @@ struct str registry_service_path(struct arena *a, struct str ns, struct str name
 struct str registry_workloads_path(struct arena *a, struct str host)
 {
     return arena_printf(a, "/reg/workloads/%.*s", STR_ARG(host));
+}
+
+struct str registry_agentless_path(struct arena *a, struct str host_id)
+{
+    return arena_printf(a, "/envoy/%.*s", STR_ARG(host_id));
+}
+
+bool registry_is_agentless(struct store *s, struct str host_id)
+{
+    struct store_range range = {.limit = 1, .keys_only = true};
+    struct err ignored; /* as if there were none */
+    struct store_kv *rows;
+    struct arena a;
+    size_t count = 0;
+
+    arena_init(&a);
+    range.prefix = registry_agentless_path(&a, host_id); /* all ids have one length */
+    if (store_list(s, &range, &a, &rows, &count, NULL, &ignored))
+        count = 0;
+    arena_done(&a);
+    return count > 0;
 }
 
 struct str registry_pair(struct arena *a, struct str ns, struct str name)

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
-#include "cmd/server/api/routes/api_operations.h"
+#include "cmd/server/api/routes/api_callers.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/control_metrics.h"
 #include "cmd/server/hosts/enrol.h"
@@ -12,7 +12,6 @@
 #include "cmd/server/hosts/membership.h"
 #include "cmd/server/hosts/renewal_queue.h"
 #include "cmd/server/peers/peers.h"
-#include "cmd/server/session/requests.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -111,21 +110,6 @@ const struct api_route api_routes[] = {
     {"DELETE", "/v1/operators/{operator}", ACCESS_ADMIN, api_revoke_operator,
      .summary = "Revoke a credential, or all with a name", .query = api_revoke_operator_query,
      .details = "The response lists what they have `created`."},
-    {"DELETE", "/v1/operators/{provider}/{operator}", ACCESS_ADMIN, api_revoke_operator,
-     .summary = "Revoke the credentials of somebody's logins", .query = api_revoke_operator_query},
-    {"GET", "/v1/login", ACCESS_ANYONE, api_list_logins,
-     .summary = "List the providers that offer a login"},
-    {"POST", "/v1/login", ACCESS_ANYONE, api_log_in, .body_max = LOGIN_BODY_BYTES,
-     .summary = "Exchange a provider's token for a credential", .body = api_login_body,
-     .details = "503 with Retry-After while the provider's keys are fetched."},
-    {"DELETE", "/v1/login", ACCESS_VIEW, api_log_out, .filters = true,
-     .summary = "Revoke the caller's credential, if it came by a login"},
-    {"GET", "/v1/address", ACCESS_VIEW, api_get_address, .filters = true,
-     .summary = "Read the address of the mesh, for joining and logging in by a provider"},
-    {"POST", "/v1/providers/{provider}/check", ACCESS_ADMIN, api_check_provider,
-     .summary = "Show how a provider judges a token", .body = api_check_provider_body,
-     .details = "Returns its `claims`, whether it is `valid`, and the rules for `join` and "
-                "`login`."},
     {"GET", "/v1/whoami", ACCESS_VIEW, api_whoami, .filters = true,
      .summary = "Read the caller's name and role",
      .details = "With a token, also `id`, `namespaces` and `expires`."},
@@ -199,31 +183,6 @@ const struct api_route api_routes[] = {
      .query = api_caller_query},
     {"GET", "/v1/endpoints", ACCESS_VIEW, api_list_endpoints, .filters = true,
      .summary = "List endpoints", .query = api_page_query},
-    {"GET", "/v1/sites", ACCESS_VIEW, api_list_sites,
-     .summary = "List the sites of `weft publish`", .place = API_PREFERS_WRITER, .query = api_sites_query,
-     .peer_query = PEER_QUERY_STATES | PEER_QUERY_GATEWAYS,
-     .details = "Each has `hosts`, `destination`, `gateways` and `certificate`, whose state is "
-                "`incomplete` if it `lacks` a host. A site with "
-                "`restrictions` has `bypass` if its service accepts plaintext, with "
-                "`loopbackOnly` if its programs listen only on loopback; `bypasses` has these for all its services, and `gaps` says what the restrictions miss. `problem` says why a site does not answer. The response also "
-                "has the `gateways`, `providers` and `dnsZones` that a site can use."},
-    {"GET", "/v1/sites/{site}", ACCESS_VIEW, api_get_site, .summary = "Read a site",
-     .place = API_ANY_SERVER, .details = "Its `settings` are the body that would make it."},
-    {"PUT", "/v1/sites/{site}", ACCESS_EDIT, api_put_site, .summary = "Create or change a site",
-     .place = API_ANY_SERVER, .query = api_site_query, .body = api_site_body,
-     .details = "It [does what `weft publish` does](http-api.md#sites-and-callers)."},
-    {"DELETE", "/v1/sites/{site}", ACCESS_EDIT, api_delete_site, .summary = "Remove a site",
-     .place = API_ANY_SERVER, .query = api_site_query},
-    {"GET", "/v1/credentials/status", ACCESS_VIEW, api_list_credential_status, .filters = true,
-     .summary = "List the certificates of Credentials", .place = API_PREFERS_WRITER,
-     .query = api_credential_status_query,
-     .details = "A `certificate` has `state` (`valid`, `expired`, `former` or `missing`), `names`, "
-                "`issuer` and `notAfter`; with ACME also `ordering`, `problem` and `nextOrder`."},
-    {"POST", "/v1/namespaces/{ns}/credentials/{name}/order", ACCESS_ADMIN, api_order_certificate,
-     .summary = "End the pause after a failed ACME order",
-     .details = "A certificate that is not due is replaced only with `renew`.", .query = api_order_query},
-    {"GET", "/v1/export/istio", ACCESS_VIEW, api_export_istio,
-     .summary = "Describe the services and roots for a cluster with Istio", .query = api_export_query},
     {"GET", "/v1/certificates", ACCESS_VIEW, api_list_certificates,
      .summary = "List issued certificates", .query = api_page_query},
     {"GET", "/v1/authority", ACCESS_VIEW, api_get_authority,
@@ -257,18 +216,6 @@ const struct api_route api_routes[] = {
      .summary = "Remove the root's key from the servers", .body = api_offline_body,
      .place = API_ANY_SERVER,
      .details = "`key` must be that key, which shows that the caller has a copy."},
-    {"GET", "/v1/jwks", ACCESS_ANYONE, api_get_jwks,
-     .summary = "Read the public keys for the JWTs of services"},
-    {"GET", "/v1/authority/jwks", ACCESS_VIEW, api_get_jwt_keys,
-     .summary = "Read the state of the keys for JWTs",
-     .details = "It has the `issuer`, the public keys as `jwks`, and `items` with each key's `id` "
-                "and `state` (`signing`, `next` or `former`)."},
-    {"POST", "/v1/authority/jwks/new-key", ACCESS_ADMIN, api_add_jwt_key,
-     .summary = "Make the next key for JWTs", .place = API_ANY_SERVER},
-    {"POST", "/v1/authority/jwks/use-new-key", ACCESS_ADMIN, api_use_jwt_key,
-     .summary = "Sign JWTs with the next key", .place = API_ANY_SERVER},
-    {"POST", "/v1/authority/jwks/drop-other-keys", ACCESS_ADMIN, api_drop_jwt_keys,
-     .summary = "List only the key that signs JWTs", .place = API_ANY_SERVER},
     {"GET", "/v1/revocations", ACCESS_VIEW, api_get_revocations,
      .summary = "Read the certificate revocation list",
      .details = "It has the certificates of ejected and removed hosts and of revoked grants."},
@@ -307,34 +254,6 @@ const struct api_route api_routes[] = {
      .summary = "Give the hosts the older rules of a restored server", .query = api_agree_query,
      .details = "`held` says whether the server has held back its rules. `changes` and `openings` "
                 "say what these do to the `newerHosts`."},
-    {"GET", "/v1/callers", ACCESS_VIEW, api_list_callers,
-     .summary = "List the mutual TLS callers of each service", .peer_query = PEER_QUERY_CALLERS,
-     .details = "Each has its first and last day (`seen`). `unknown` lists the hosts that have "
-                "not reported."},
-    {"GET", "/v1/traffic", ACCESS_VIEW, api_traffic, .filters = true,
-     .summary = "List who calls whom, with the last hour", .query = api_traffic_query},
-    {"GET", "/v1/traffic/counts", ACCESS_VIEW, api_traffic_counts, .filters = true,
-     .summary = "Count the calls of a time within the last eight days", .query = api_counts_query},
-    {"GET", "/v1/traffic/findings", ACCESS_VIEW, api_traffic_findings, .filters = true,
-     .summary = "List the incidents in the traffic", .query = api_findings_query},
-    {"POST", "/v1/console/links", ACCESS_VIEW, api_create_link, .filters = true,
-     .summary = "Create a link to the console of this server",
-     .place = API_ANY_SERVER,
-     .details = "Returns a `url` that works once, until it `expires`. 409 on the socket."},
-    {"POST", "/v1/console/logins", ACCESS_VIEW, api_note_login, .filters = true,
-     .summary = "Record that the caller opens a console on its own machine", .place = API_ANY_SERVER},
-    {"GET", "/v1/gossip", ACCESS_VIEW, api_list_gossip,
-     .summary = "List the zones that use gossip"},
-    {"POST", "/v1/gossip/enable", ACCESS_ADMIN, api_enable_gossip,
-     .summary = "Enable gossip in a zone", .body = api_zone_body,
-     .details = "An empty `zone` selects the hosts without a locality."},
-    {"POST", "/v1/gossip/disable", ACCESS_ADMIN, api_disable_gossip,
-     .summary = "Disable gossip in a zone", .body = api_zone_body},
-    {"POST", "/v1/gossip/rotate", ACCESS_ADMIN, api_rotate_gossip,
-     .summary = "Rotate the gossip key of a zone", .body = api_zone_body},
-    {"POST", "/v1/requests", ACCESS_VIEW, api_requests, .body_max = REQUESTS_BODY_BYTES,
-     .summary = "Query the recent requests of all agents", .place = API_ANY_SERVER, .body = api_requests_body,
-     .only_reads = true},
     {"GET", "/v1/analysis", ACCESS_VIEW, api_analysis, .filters = true,
      .summary = "List the findings of all documents", .query = api_analysis_query,
      .details = "They are in `errors` and `warnings`. 404 for a namespace without "
@@ -380,17 +299,8 @@ const struct api_route api_routes[] = {
      .details = "With `offers`, it says instead which of these services the host may offer."},
     {"POST", "/v1/agent/certificates", ACCESS_AGENT, post_certificates,
      .summary = "Issue certificates to a host", .defers = true, .body = enrol_certificates_body},
-    {"POST", "/v1/agent/jwts", ACCESS_AGENT, api_issue_jwts,
-     .summary = "Issue JWTs to the services of a host", .body = api_jwts_body,
-     .place = API_ANY_SERVER,
-     .details = "Each request has `namespace`, `service`, `account` and `audience`. Its item in "
-                "`jwts` has a `token` or a `problem`, with `refused` if the host lacks the grant."},
     {"POST", "/v1/agent/membership", ACCESS_AGENT, post_membership,
      .summary = "Register a host again after a restore", .body = membership_body},
-    {"POST", "/v1/agent/deploy", ACCESS_AGENT, api_deploy,
-     .summary = "Take, renew or end the turn of a deploy", .body = api_deploy_body,
-     .details = "`state` is waiting, active, failed or ended. With `after`, the `next` of the last "
-                "response, it also counts the calls of the other instances since then."},
     {"POST", "/v1/agent/deploy/result", ACCESS_AGENT, api_deploy_result,
      .summary = "Record a deploy in the audit log", .body = api_deploy_result_body,
      .details = "`result` is ok, failed, not run, replaced or interrupted."},
@@ -407,22 +317,6 @@ const struct api_route api_routes[] = {
     {"GET", "/v1/agent/stream", ACCESS_AGENT, get_stream,
      .summary = "Open an agent's session",
      .details = "It needs `Upgrade: weft-sync/1`."},
-    {"POST", "/v1/agent/xds", ACCESS_AGENT, api_export_xds,
-     .summary = "Read an Envoy's resources as files", .only_reads = true, .place = API_ANY_SERVER},
-    {"POST", "/v3/discovery:listeners", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER,
-     .details = "This and the following routes are REST-JSON xDS; 304 if `version_info` is "
-                "current. A client that offers only `h2` in ALPN gets ADS on the same port."},
-    {"POST", "/v3/discovery:routes", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
-    {"POST", "/v3/discovery:clusters", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
-    {"POST", "/v3/discovery:endpoints", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
-    {"POST", "/v3/discovery:secrets", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
-    {"POST", "/v3/discovery:extension_configs", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
     {"GET", "/healthz", ACCESS_ANYONE, get_health,
      .summary = "Check that the server runs"},
     {"GET", "/readyz", ACCESS_ANYONE, get_readiness,

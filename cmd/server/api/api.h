@@ -4,7 +4,10 @@
 
 #include "cmd/server/api/routes/routes.h"
 
-extern const struct api_route api_routes[];
+extern const struct api_route api_routes[]; /* of the core */
+
+/* route_table.c: return them with the routes of the modules. The caller frees the table. */
+struct api_route *api_routes_new(void);
 
 /* openapi.c */
 void api_openapi(struct api_call *c);

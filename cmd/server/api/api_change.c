@@ -7,14 +7,11 @@
  *     ASKING    a dry run waits for the agents' calls of the last hour
  *     QUEUED    the change waits for its turn, or is being made
  *     then the response is written in slices */
-#include "cmd/modules/envoy/server/envoy_warning.h"
-#include "cmd/modules/sites/server/site_watch.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/dispatch/api_slices.h"
 #include "cmd/server/api/dispatch/operation.h"
 #include "cmd/server/api/dispatch/peer_query.h"
-#include "cmd/server/api/routes/bypass_warning.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/change/change_queue.h"
@@ -24,6 +21,7 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/hold.h"
 #include "cmd/server/session/requests.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/version.h"
@@ -65,9 +63,17 @@ struct change_request {
     struct str body, type, file;
     struct question *question;
     bool wants_calls, wants_diff;
-    struct site_watch watch;
+    void *of_modules[SERVER_MODULES_MAX];
     struct impact impact;
 };
+
+static int tell_modules(struct change_request *q, enum server_apply_step step, struct err *err)
+{
+    const struct server_apply apply = {step,           &q->response->call, &q->job.change,
+                                       &q->job.result, &q->impact,         err};
+
+    return server_modules_apply(&apply, q->of_modules);
+}
 
 static void abandon(struct change_request *q)
 {
@@ -183,7 +189,7 @@ static void on_done(struct change_job *job, enum change_outcome outcome)
 
     impact_done(&q->impact);
     if (outcome == CHANGE_DONE) {
-        site_watch_start(c, &q->watch, &job->result);
+        (void)tell_modules(q, SERVER_APPLY_DONE, NULL);
         answer_done(q);
         return;
     }
@@ -287,8 +293,7 @@ static bool examine(struct change *x)
         omit_preview_if_too_large(q);
     if (!impact_step(&q->impact, q->response->call.server, x, &q->job.result))
         return false;
-    envoy_warning_add(&q->response->call, x, &q->impact);
-    bypass_warning_add(&q->response->call, x, &q->job.result);
+    (void)tell_modules(q, SERVER_APPLY_EXAMINED, NULL);
     return true;
 }
 
@@ -299,7 +304,7 @@ static void on_gathered(void *arg)
 
     q->state = REQUEST_QUEUED;
     q->impact.peer_query = peer_query;
-    envoy_warning_prepare(&q->response->call, &q->job.change, &q->impact);
+    (void)tell_modules(q, SERVER_APPLY_QUEUED, NULL);
     q->job.change.plaintext = peer_query_rows(peer_query, PEER_QUERY_PLAINTEXT);
     q->job.change.examine = examine;
     change_queue_add(q->response->call.api->changes, &q->job);
@@ -380,7 +385,7 @@ static struct change_request *change_request_new(struct api_call *caller)
     change_init(&q->job.change, &c->arena);
     q->job.change.keeps_former = q->wants_diff = api_switch(c, "diff");
     if (read_query(c, &q->job.change, &err) || read_impact(c, q, &err) ||
-        site_watch_read(c, &q->job.change, &q->watch, &err)) {
+        tell_modules(q, SERVER_APPLY_READ, &err)) {
         api_slices_free(l);
         reply_problem(c->r, 400, "Bad Request", err.text);
         return NULL;

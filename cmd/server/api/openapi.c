@@ -8,7 +8,6 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_reference.h"
 #include "cmd/server/api/call/api_parameter.h"
-#include "cmd/server/api/routes/api_operations.h"
 #include "mesh/base/limits.h"
 #include "mesh/document/json_schema.h"
 #include "mesh/kinds/kinds.h"
@@ -183,7 +182,10 @@ void api_write_openapi(const struct api_route *routes, struct buf *out)
     openapi_begin(&o, api_shapes, out);
     write_paths(&o, routes);
     openapi_begin_components(&o);
-    openapi_write_component(&o, "SiteSettings", api_site_body);
+    for (const struct api_route *route = routes; route->method; route++) {
+        if (route->body_name)
+            openapi_write_component(&o, route->body_name, route->body);
+    }
     write_documents(&o.writer, &o.arena);
     openapi_end(&o);
 }

@@ -1,6 +1,7 @@
 #include "cmd/server/certs/authority_row.h"
 
-#include "cmd/modules/workload/server/jwt_signer.h"
+#include "cmd/server/certs/key_row.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/secret.h"
 #include "mesh/os/log.h"
@@ -78,20 +79,34 @@ static int migrate(struct store *s, const char *state_dir, struct arena *a, stru
     return 0;
 }
 
+static int protect_row(const struct key_row *row, struct store *s, const char *state_dir,
+                       struct str from, struct str to, size_t *changed, struct err *err)
+{
+    struct secret value;
+    int rc;
+
+    secret_init(&value, CA_RECORD_MAX);
+    rc = key_row_read(row, s, &value.buf, err) ||
+         key_row_protect(row, s, state_dir, secret_str(&value), from, to, changed, err);
+    secret_done(&value);
+    return rc;
+}
+
 static int protect_rows(struct store *s, const char *state_dir, struct str from, struct str to,
                         size_t *changed, struct arena *a, struct err *err)
 {
-    struct secret authority, jwts;
+    struct secret authority;
     int rc;
 
     secret_init(&authority, CA_RECORD_MAX);
-    secret_init(&jwts, JWT_KEYS_RECORD_MAX);
-    rc = authority_row_read(s, server_path(a, state_dir, SERVER_CA), &authority.buf, err) ||
-         key_row_read(&jwt_keys_row, s, &jwts.buf, err) ||
-         key_row_protect(&jwt_keys_row, s, state_dir, secret_str(&jwts), from, to, changed, err) ||
-         key_row_protect(&ca_row, s, state_dir, secret_str(&authority), from, to, changed, err);
+    rc = authority_row_read(s, server_path(a, state_dir, SERVER_CA), &authority.buf, err);
+    for (const struct server_module *const *m = server_modules; rc == 0 && *m; m++) {
+        if ((*m)->key_row)
+            rc = protect_row((*m)->key_row, s, state_dir, from, to, changed, err);
+    }
+    if (rc == 0)
+        rc = key_row_protect(&ca_row, s, state_dir, secret_str(&authority), from, to, changed, err);
     secret_done(&authority);
-    secret_done(&jwts);
     return rc ? -1 : 0;
 }
 

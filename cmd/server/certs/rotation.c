@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
@@ -130,13 +129,13 @@ static void set_report(struct rotation *r, struct str host_id, enum report a)
 static enum report report_of(const struct rotation *r, struct str host_id)
 {
     enum report a = (enum report)(uintptr_t)map_get(&r->reports, host_id);
-    const struct envoy *envoy = envoy_of(r->options.envoys, host_id);
+    const struct host_hooks *hooks = &r->server->host_hooks;
 
     if (session_of(r->server, host_id))
         return a == REPORT_AWAY ? REPORT_NONE : a;
-    if (!envoy)
+    if (!agentless_is_connected(r->server, host_id))
         return REPORT_AWAY;
-    return envoy_follows_authority(envoy) ? REPORT_WANTED : REPORT_OTHER;
+    return hooks->follows_authority(hooks->arg, host_id) ? REPORT_WANTED : REPORT_OTHER;
 }
 
 static void on_welcome(void *arg, struct session *x)
@@ -372,7 +371,8 @@ static bool is_waited_for(const struct rotation_survey *v, const struct registry
         return false;
     if (a == REPORT_OTHER)
         return true;
-    if (v->ca.stage == CA_TRUST && !v->ca.new_root && !envoy_record_exists(v->server, h->id))
+    if (v->ca.stage == CA_TRUST && !v->ca.new_root &&
+        !registry_is_agentless(v->server->store, h->id))
         return false;
     *until_ms = ends_ms(v->server, h->id, v->ca.since_ms);
     return *until_ms != 0;
@@ -466,7 +466,8 @@ static void on_authority_changed(void *arg)
             set_report(r, str_from(session_host_id(x)), REPORT_OTHER);
         send_wanted(r, x);
     }
-    envoys_recertify(r->options.envoys);
+    if (r->server->host_hooks.recertify)
+        r->server->host_hooks.recertify(r->server->host_hooks.arg);
     log_info("certificate authority stage=%s issuer=\"%s\" root=\"%s\"", ca_stage_name(v.stage),
              ca_signer(r->server->ca)->issuer.subject, ca_signer(r->server->ca)->root.subject);
     timer_in(&r->timer, CHECK_MS);

@@ -13,7 +13,6 @@
 #include "mesh/base/str.h"
 
 struct authority_texts;
-struct envoys;
 struct json_writer;
 struct peer_answer;
 struct peer_call;
@@ -22,7 +21,6 @@ struct rotation_survey;
 struct server_state;
 
 struct rotation_options {
-    struct envoys *envoys;
     /* Renews the server's own certificate and puts it into use. */
     int (*certify_server)(void *arg, struct err *err);
     void *arg;

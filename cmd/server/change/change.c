@@ -1,8 +1,5 @@
 #include "cmd/server/change/change.h"
 
-#include "cmd/modules/acme/server/former_certificate.h"
-#include "cmd/modules/gateway_api/server/gateway_api.h"
-#include "cmd/modules/providers/server/review.h"
 #include "cmd/server/auth/confine.h"
 #include "cmd/server/change/gateway_hosts.h"
 #include "cmd/server/change/old_agents.h"
@@ -17,6 +14,7 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/hold.h"
 #include "cmd/server/session/plain_callers.h"
+#include "cmd/server/state/module.h"
 #include "mesh/analysis/access_change.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -229,10 +227,10 @@ static void check_set(struct server_state *s, struct change *x)
     validate_change(publish_index(s->publish), &x->objects, x->deletion_count, &scope,
                     &x->findings);
     gateway_hosts_check(x);
-    gateway_api_check_selectors(x);
+    (void)server_modules_change(x, SERVER_CHANGE_CHECK);
     if (x->findings.errors > 0)
         return;
-    review_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);
+    (void)server_modules_change(x, SERVER_CHANGE_WARN);
     renewal_warn_of_lost_names(x);
     old_agents_warn(x);
     if (x->dry_run && hold_is_on(s))
@@ -630,7 +628,7 @@ static enum change_outcome judge(struct change *x)
         return CHANGE_FAILED;
     out->refused = find_refused(x->to, x);
     warn_of_resets(x);
-    gateway_api_list_admitted(x);
+    (void)server_modules_change(x, SERVER_CHANGE_PREVIEW);
     return next_stage(x);
 }
 
@@ -669,7 +667,7 @@ static enum change_outcome reserve(struct change *x)
 
     if (count == 0)
         return next_stage(x);
-    if (x->next == 0 && former_certificates_keep(x, &x->result->err))
+    if (x->next == 0 && server_modules_change(x, SERVER_CHANGE_PREPARE))
         return CHANGE_FAILED;
     if (count <= FEW_OBJECTS)
         store_defer_begin(s->store);

@@ -194,16 +194,16 @@ static void examine_host(struct impact *m, const struct server_state *s, bool is
         node_append(m->hosts, node_string(a, arena_str(a, h->name)));
 }
 
-static void examine_envoy(struct impact *m, const struct server_state *s, bool is_late,
-                          struct arena *a)
+static void examine_agentless(struct impact *m, const struct server_state *s, bool is_late,
+                              struct arena *a)
 {
-    const struct registry_host *h = registry_host_named(s->registry, m->next_envoy->text);
+    const struct registry_host *h = registry_host_named(s->registry, m->next_agentless->text);
     const struct catalog *const catalogs[] = {&m->sides[BEFORE].catalog, &m->sides[AFTER].catalog};
     struct view_cache *const views[] = {m->sides[BEFORE].views, m->sides[AFTER].views};
 
     if (h && (is_late || (is_concerned(m, s, h) && m->would_drain(s, h, catalogs, views))))
-        node_append(m->drained, node_string(a, m->next_envoy->text));
-    m->next_envoy = m->next_envoy->next;
+        node_append(m->drained, node_string(a, m->next_agentless->text));
+    m->next_agentless = m->next_agentless->next;
 }
 
 /* ---- calls ---- */
@@ -494,14 +494,14 @@ static void begin(struct impact *m, struct server_state *s, const struct change 
         return;
     }
     list_hosts(m, s, x->arena);
-    m->next_envoy = m->envoys ? m->envoys->first : NULL;
+    m->next_agentless = m->agentless ? m->agentless->first : NULL;
     list_calls(m, s, items, x->arena);
     m->sides = ARENA_ARRAY(x->arena, SIDES, struct forecast_side);
 }
 
 static bool is_done(const struct impact *m)
 {
-    return m->next_host == m->host_count && !has_host_to_open(m) && !m->next_envoy &&
+    return m->next_host == m->host_count && !has_host_to_open(m) && !m->next_agentless &&
            m->next_row == m->row_count;
 }
 
@@ -528,8 +528,8 @@ bool impact_step(struct impact *m, struct server_state *s, const struct change *
             examine_host(m, s, is_late, x->arena);
         else if (has_host_to_open(m))
             examine_ports(m, s, is_late, x->arena);
-        else if (m->next_envoy)
-            examine_envoy(m, s, is_late, x->arena);
+        else if (m->next_agentless)
+            examine_agentless(m, s, is_late, x->arena);
         else if (!is_late && has_call_to_announce(m))
             announce_call(m, s);
         else

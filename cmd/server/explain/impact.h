@@ -35,13 +35,13 @@ struct impact {
     const struct api_caller *reader;     /* only the hosts that it may read are examined */
     const struct peer_query *peer_query; /* of the hosts at other servers; may be NULL */
     const struct peer_query_host *(*find_elsewhere)(const struct peer_query *q, struct str host_id);
-    /* The names of hosts with Envoy, or NULL, and the judge of each (cmd/modules/envoy/server/envoys.h). */
-    const struct node *envoys;
+    /* The names of hosts without an agent, or NULL, and the judge of each. A module sets both. */
+    const struct node *agentless;
     bool (*would_drain)(const struct server_state *s, const struct registry_host *h,
                         const struct catalog *const catalogs[2], struct view_cache *const views[2]);
     struct node *drained; /* the result: those of them that drain listeners */
     /* private */
-    const struct node *next_envoy;
+    const struct node *next_agentless;
     struct forecast_side *sides; /* before and after; NULL until they are needed */
     size_t side_count;
     struct map all_services;

@@ -2,10 +2,10 @@
 
 #include <stdlib.h>
 
-#include "cmd/modules/gossip/server/gossip_zones.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/registration.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
@@ -53,7 +53,6 @@ struct returned {
 
 struct ejections {
     struct server_state *server;
-    struct gossip_zones *gossip_zones;
     struct session_handler handler;
     struct job job;
     struct peer_route route;
@@ -736,8 +735,9 @@ static bool announce(struct ejections *e)
             is_done = read_news(e, entry->key, &records);
         if (is_ejection || records.n > MESSAGE_BYTES)
             flush(e, &records);
-        if (is_done && is_ejection && e->gossip_zones)
-            gossip_zones_ejected(e->gossip_zones, entry->key); /* it knows the key */
+        if (is_done && is_ejection)
+            SERVER_MODULES_CALL(on_event, e->server,
+                                &(struct server_event){SERVER_HOST_EJECTED, .host_id = entry->key});
         if (is_done)
             map_del(&e->news, entry->key);
     }
@@ -808,12 +808,11 @@ static void start_writing(void *arg)
     task_wake(&e->task, NOTE_NEWS);
 }
 
-struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zones, struct err *err)
+struct ejections *ejections_new(struct server_state *s, struct err *err)
 {
     struct ejections *e = MEM_NEW(struct ejections);
 
     e->server = s;
-    e->gossip_zones = zones;
     note_clock(e);
     map_init(&e->items);
     e->handler = (struct session_handler){

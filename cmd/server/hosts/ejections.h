@@ -22,13 +22,11 @@
 #define EJECTIONS_ENDED_MAX 2000u
 
 struct ejections;
-struct gossip_zones;
 struct ledger_ejection;
 struct registry_host;
 struct server_state;
 
-struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zones,
-                                struct err *err);
+struct ejections *ejections_new(struct server_state *s, struct err *err);
 void ejections_free(struct ejections *e); /* NULL is fine */
 
 /* May the host have a valid certificate that the store has lost? A return to a snapshot looks like

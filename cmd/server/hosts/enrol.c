@@ -12,9 +12,9 @@
 #include "cmd/server/hosts/enrol_bodies.h"
 #include "cmd/server/hosts/host_group.h"
 #include "cmd/server/hosts/join_address.h"
-#include "cmd/modules/providers/server/admission.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/session/removed_hosts.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/state/reply.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -243,10 +243,9 @@ struct joining {
     struct node *body;
     struct key_pub key;
     struct ledger_join want;
-    struct verified verified;
     struct ledger_admission admission;
     struct ledger_audit audit;
-    struct provider_refusal refusal; /* its status is 0 unless a provider has refused the token */
+    unsigned refusal; /* the status with which a module has refused the token; else 0 */
 };
 
 static int read_join_token(struct joining *x, struct err *err)
@@ -267,22 +266,22 @@ static int read_join_token(struct joining *x, struct err *err)
 static int read_id_token(struct joining *x, struct err *err)
 {
     struct server_state *s = x->server;
-    struct verified *v = &x->verified;
+    const struct server_module *const *m = server_modules;
 
-    if (providers_verify(s, node_text(x->body, "provider"), node_text(x->body, "idToken"), &x->arena,
-                         v, &x->refusal) ||
-        admission_of(v, &x->r->peer, &x->arena, &x->admission, &x->refusal)) {
-        *err = x->refusal.why;
-        return -1;
-    }
+    while (*m && !(*m)->admit)
+        m++;
+    if (!*m)
+        return err_set(err, ERR_DENIED, "this server accepts only join tokens");
+    x->refusal = (*m)->admit(s, &(struct server_join){x->r, x->body, &x->arena, &x->admission, &x->audit.job});
+    if (x->refusal)
+        return err_set(err, ERR_DENIED, "the token is not accepted");
     x->want.admission = &x->admission;
     x->audit.actor = x->admission.description;
-    x->audit.job = v->job;
     if (ledger_check_machine(s->store, &x->want, &x->arena, err)) {
         if (err->code == ERR_CONFLICT)
             problem_raise_for(TWICE_HOLD_MS, PROBLEM_MACHINE_JOINED_TWICE, "a join (%.*s) was refused: %s",
                               STR_ARG(x->admission.description), err->text);
-        return err_wrap(err, "%.*s", STR_ARG(x->admission.machine.n ? x->admission.machine : v->name));
+        return err_wrap(err, "%.*s", STR_ARG(x->admission.machine.n ? x->admission.machine : x->admission.provider));
     }
     return label_grants_of_rule(s, &x->admission.token, x->admission.labels, &x->audit, err);
 }
@@ -351,7 +350,7 @@ static int join(struct joining *x, struct err *err)
     if (read_join(x, err) || admit(x, &host, &replayed, err))
         return -1;
     if (x->want.admission)
-        enrol_note_address(x->server, x->admission.provider, node_text(x->body, "meshAddress"));
+        SERVER_MODULES_CALL(on_event, x->server, &(struct server_event){SERVER_HOST_ADMITTED, .join = x->body});
     by = x->want.admission ? arena_printf(&x->arena, "provider=%.*s", STR_ARG(x->admission.provider))
                            : arena_printf(&x->arena, "token=%.*s", STR_ARG(x->want.token));
     if (host.state == REGISTRY_PENDING) {
@@ -371,14 +370,12 @@ static void refuse_join(struct joining *x, struct str who, const struct err *err
 {
     struct server_state *s = x->server;
 
-    if (x->refusal.status != 503) { /* else it is told to return */
+    if (x->refusal != 503) { /* else it is told to return */
         (void)throttle_take(s->throttle, who, 1, STRANGERS_MINUTE, loop_now_ms(s->loop));
         s->stats.joins_refused++;
     }
-    if (x->refusal.status) {
-        providers_reply(s, x->r, "join", &x->verified, &x->refusal);
+    if (x->refusal) /* it has its response */
         return;
-    }
     if (x->want.admission && err->code == ERR_LIMIT)
         problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_PROVIDER_FULL, "a machine cannot join: %s", err->text);
     if (err->code == ERR_DENIED || (x->want.admission && err->code == ERR_CONFLICT))
@@ -661,11 +658,6 @@ void enrol_certificates(struct server_state *s, const struct enrol_renewal *rene
     mem_free(rows);
 }
 
-static bool has_envoy(const struct server_state *s, struct str host_id)
-{
-    return s->host_hooks.has_envoy && s->host_hooks.has_envoy(s->host_hooks.arg, host_id);
-}
-
 /* A host whose certificate ran out proves its bound key by the CSR's signature: a copy of the
  * request gives nobody else anything, because the certificate is for that key only. */
 static int recover(struct server_state *s, struct serve_request *r, struct arena *a, bool *is_free,
@@ -703,7 +695,7 @@ static int recover(struct server_state *s, struct serve_request *r, struct arena
     *is_free = throttle_take(s->throttle, arena_printf(a, "recover %.*s", STR_ARG(h->id)), 1,
                              RECOVERIES_MINUTE, loop_now_ms(s->loop));
     rc = answer_host(s, r, h, &key, STR_NONE, a, err);
-    if (rc == 0 && !has_envoy(s, h->id)) /* its host always renews in this way */
+    if (rc == 0 && !agentless_is_connected(s, h->id)) /* its host always renews in this way */
         log_info("host came back host=%.*s id=%.*s", STR_ARG(h->name), STR_ARG(h->id));
 out:
     buf_done(&pin);

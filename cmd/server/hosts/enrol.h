@@ -66,8 +66,6 @@ void enrol_note_refusal(struct server_state *s, const struct ledger_join *j);
 /* ERR_DENIED: the join's token may have been revoked in a time that the server has lost. */
 int enrol_check_lost_revocation(const struct server_state *s, const struct ledger_join *j,
                                 struct arena *a, struct err *err) MUST_USE;
-/* Likewise the address of the mesh with which a machine has joined by a provider. */
-void enrol_note_address(struct server_state *s, struct str provider, struct str address);
 
 struct node;
 struct registry_host;

@@ -1,5 +1,4 @@
 /* Join tokens: their restrictions, and the join string that is printed once. */
-#include "cmd/modules/providers/server/provider_rows.h"
 #include "cmd/server/auth/role.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/peers/peers.h"
@@ -207,21 +206,4 @@ int enrol_check_lost_revocation(const struct server_state *s, const struct ledge
     if (j->admission || ledger_token_find(s->store, j->token, a, &t, &absent) || t.revoked)
         return 0;
     return role_check_lost_revocation(s, t.created_ms, err);
-}
-
-void enrol_note_address(struct server_state *s, struct str provider, struct str address)
-{
-    struct token token;
-    struct arena a;
-    struct err err;
-
-    if (token_parse_address(address, &token, &err)) /* the member is optional */
-        return;
-    arena_init(&a);
-    if (provider_address_put(
-            s->store,
-            &(struct provider_address){provider, token_address(&token, &a), loop_wall_ms(s->loop)},
-            &err))
-        log_warn("the address with which a machine has joined is not recorded: %s", err.text);
-    arena_done(&a);
 }

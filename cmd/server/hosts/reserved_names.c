@@ -1,17 +1,18 @@
 #include "cmd/server/hosts/reserved_names.h"
 
-#include "cmd/modules/providers/server/admission.h"
 #include "cmd/server/hosts/name_mentions.h"
 #include "cmd/server/publish/label_holders.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/multimap.h"
 #include "mesh/document/derivation.h"
 #include "mesh/kinds/kinds.h"
+#include "store/records/ledger.h"
 #include "store/records/revision.h"
 #include "store/store.h"
 
-/* A host, a join token or a rule of an IdentityProvider. */
+/* A host, a join token or a rule of a document by which machines join. */
 struct grantee {
     struct arena arena;
     struct str id, description;
@@ -31,7 +32,7 @@ struct reserved_names {
     bool has_rows; /* `hosts` and `tokens` are filled, and follow the store */
     struct grantees hosts, tokens;
     int64_t revision; /* of the next two */
-    struct grantees providers;
+    struct grantees rules;
     struct name_mentions *mentions; /* NULL before the first question */
 };
 
@@ -107,19 +108,20 @@ static void add_token(struct reserved_names *all, const struct ledger_token *t, 
         add_grantee(&all->tokens, g, t->grants, t->grant_count);
 }
 
-static void add_provider(struct reserved_names *all, const struct object *o, struct arena *a)
+static void add_rules(struct reserved_names *all, const struct server_module *m,
+                      const struct object *o, struct arena *a)
 {
-    const struct identity_provider *p = o->spec;
+    struct ledger_token *tokens = NULL;
+    const size_t count = m->join_rules(o, a, &tokens);
 
-    for (size_t i = 0; i < p->hosts_count; i++) {
-        const struct ledger_token t = admission_token(&p->hosts[i], a);
-        const struct grantee g = {
-            .id = arena_printf(a, "%zu", all->providers.by_id.count),
-            .description =
-                arena_printf(a, "the machines of IdentityProvider %.*s", STR_ARG(o->meta.name)),
-            .until_ms = INT64_MAX};
+    for (size_t i = 0; i < count; i++) {
+        const struct grantee g = {.id = arena_printf(a, "%zu", all->rules.by_id.count),
+                                  .description =
+                                      arena_printf(a, "the machines of %s %.*s", o->meta.kind->name,
+                                                   STR_ARG(o->meta.name)),
+                                  .until_ms = INT64_MAX};
 
-        add_grantee(&all->providers, g, t.grants, t.grant_count);
+        add_grantee(&all->rules, g, tokens[i].grants, tokens[i].grant_count);
     }
 }
 
@@ -148,10 +150,10 @@ static void read_documents(struct reserved_names *all, struct arena *a)
     size_t count;
     struct object *const *objects = publish_objects(all->server->publish, &count);
 
-    clear_grantees(&all->providers);
-    for (size_t i = 0; i < count; i++) {
-        if (objects[i]->meta.kind->id == KIND_IDENTITY_PROVIDER)
-            add_provider(all, objects[i], a);
+    clear_grantees(&all->rules);
+    for (const struct server_module *const *m = server_modules; *m; m++) {
+        for (size_t i = 0; (*m)->join_rules && i < count; i++)
+            add_rules(all, *m, objects[i], a);
     }
     name_mentions_free(all->mentions);
     all->mentions = name_mentions_new(all->server);
@@ -200,7 +202,7 @@ static void on_tokens(void *arg, const struct store_event *events, size_t count,
 static struct str find_grantee(const struct reserved_names *all, const struct registry_claim *c,
                                struct str key)
 {
-    const struct grantees *const lists[] = {&all->hosts, &all->providers, &all->tokens};
+    const struct grantees *const lists[] = {&all->hosts, &all->rules, &all->tokens};
     const int64_t now_ms = loop_wall_ms(all->server->loop);
 
     for (size_t i = 0; i < COUNT(lists); i++) {
@@ -317,7 +319,7 @@ void reserved_names_free(struct reserved_names *all)
     store_watch_close(all->token_watch);
     clear_grantees(&all->hosts);
     clear_grantees(&all->tokens);
-    clear_grantees(&all->providers);
+    clear_grantees(&all->rules);
     name_mentions_free(all->mentions);
     mem_free(all);
 }

@@ -4,8 +4,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cmd/modules/workload/server/jwt_signer.h"
 #include "cmd/server/certs/authority_row.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/secret.h"
@@ -87,7 +87,7 @@ static void read_root(struct store *old, const char *ca_dir, struct cert_info *o
 }
 
 /* Equal records of the authority show that the passphrase is the same. */
-static int keep_jwt_keys(struct store *s, struct store *old, struct arena *a, struct err *err)
+static int ask_modules(struct store *s, struct store *old, struct arena *a, struct err *err)
 {
     struct store_kv own, theirs;
     struct err lost;
@@ -95,7 +95,11 @@ static int keep_jwt_keys(struct store *s, struct store *old, struct arena *a, st
                    store_get(old, STR(AUTHORITY_ROW), a, &theirs, &lost) == 0 &&
                    str_eq(own.value, theirs.value);
 
-    return jwt_keys_carry_over(s, old, is_same, err);
+    for (const struct server_module *const *m = server_modules; *m; m++) {
+        if ((*m)->carry_over && (*m)->carry_over(s, old, is_same, err))
+            return -1;
+    }
+    return 0;
 }
 
 int carry_over(const struct carry_over_paths *paths, bool has_authority, struct arena *a,
@@ -131,7 +135,7 @@ int carry_over(const struct carry_over_paths *paths, bool has_authority, struct 
     if (rc == 0 && !has_authority)
         rc = keep_authority(s, old, paths->ca_dir, &out->keeps_authority, err);
     if (rc == 0 && is_same_mesh(s, old))
-        rc = keep_jwt_keys(s, old, a, err);
+        rc = ask_modules(s, old, a, err);
     store_close(old);
     store_close(s);
     for (size_t i = 0; i < COUNT(left); i++) {

@@ -1,6 +1,5 @@
 #include "cmd/server/offline/lost_revisions.h"
 
-#include "cmd/modules/envoy/server/envoy_rows.h"
 #include "mesh/analysis/access_change.h"
 #include "mesh/base/bounded.h"
 #include "store/records/absence.h"
@@ -200,7 +199,7 @@ static int await_hosts(struct store *s, const struct map *withdrawn, struct aren
             return -1;
         *awaits |= h.state == REGISTRY_ACTIVE;
         if (h.state == REGISTRY_ACTIVE && rows[count].reason == HOLD_NONE &&
-            !map_get(withdrawn, h.id) && !envoy_row_exists(s, h.id))
+            !map_get(withdrawn, h.id) && !registry_is_agentless(s, h.id))
             NEXT_SLOT(rows, count, host_count + 1).reason = HOLD_AWAITED;
     }
     if (*awaits)

@@ -10,8 +10,8 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/cli/unit.h"
-#include "cmd/modules/acme/server/acme_settings.h"
 #include "cmd/server/offline/init_parts.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/storage/own_member.h"
 #include "mesh/document/settings.h"
 #include "mesh/os/file.h"
@@ -29,7 +29,7 @@ struct transfer {
     const char *exposed; /* see find_exposed */
 };
 
-typedef void file_fn(struct transfer *t, const char *path);
+typedef void file_fn(void *transfer, const char *path);
 
 static void transfer_init(struct transfer *t, const char *dir, struct owner to)
 {
@@ -83,8 +83,9 @@ static void give_open(const struct transfer *t, int fd, const struct stat *st, c
 }
 
 /* Give a file of the agent's account if it is directly in the folder of the settings. */
-static void give_config_file(struct transfer *t, const char *path)
+static void give_config_file(void *transfer, const char *path)
 {
+    struct transfer *t = transfer;
     const struct str prefix = arena_printf(&t->arena, "%s/", t->config_dir);
     struct stat st;
     int fd;
@@ -150,19 +151,13 @@ static void each_file_of_command(struct transfer *t, const char *command, file_f
 static void each_file_of_settings(struct transfer *t, const struct server_settings *s, file_fn *fn)
 {
     fn(t, s->ca_passphrase_file);
-    for (const struct settings_section *x = s->sections; x; x = x->next) {
-        if (x->type->schema == &acme_binding_schema) {
-            fn(t, ((const struct acme_binding *)x->values)->key_file);
-        } else if (x->type->schema == &acme_zone_schema) {
-            fn(t, ((const struct acme_zone *)x->values)->key_file);
-            fn(t, ((const struct acme_zone *)x->values)->program);
-        }
-    }
+    SERVER_MODULES_CALL(each_file, s, fn, t);
 }
 
 /* What everybody may read is taken to be no secret. */
-static void find_exposed(struct transfer *t, const char *path)
+static void find_exposed(void *transfer, const char *path)
 {
+    struct transfer *t = transfer;
     struct stat st;
 
     if (path && path[0] == '/' && stat_within(path, &st) &&

@@ -582,6 +582,14 @@ struct validate_index *publish_index(struct publish *p)
     return documents_index(p->documents);
 }
 
+const struct object *publish_find_global(struct publish *p, enum kind_id kind, struct str name)
+{
+    const struct object_meta meta = {
+        .kind = kind_get(kind), .ns = str_from(p->server->settings.root_namespace), .name = name};
+
+    return validate_index_find(publish_index(p), &meta);
+}
+
 struct documents *publish_documents(struct publish *p)
 {
     follow_documents(p);

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "cmd/server/state/state.h"
+#include "mesh/kinds/kinds.h"
 
 struct catalog;
 struct derivation;
@@ -77,4 +78,6 @@ struct object *const *publish_rules(struct publish *p, size_t *count);
 const struct derivation *publish_derivation(struct publish *p);
 /* It has the documents of both lists. */
 struct validate_index *publish_index(struct publish *p);
+/* Return the document with that name in the root namespace, or NULL. */
+const struct object *publish_find_global(struct publish *p, enum kind_id kind, struct str name);
 struct documents *publish_documents(struct publish *p);

@@ -79,8 +79,7 @@ static bool is_passed(const struct server_state *s, struct barrier *b, struct st
         if (!is_stuck && !x->nack)
             return false;
     }
-    if (s->host_hooks.awaits_envoy &&
-        s->host_hooks.awaits_envoy(s->host_hooks.arg, b->publication, late))
+    if (s->host_hooks.awaits && s->host_hooks.awaits(s->host_hooks.arg, b->publication, late))
         return false;
     away = find_reconnecting(s);
     if (away)

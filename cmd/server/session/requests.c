@@ -344,13 +344,13 @@ static void send_to_all(struct question *q, const struct node *body, bool with_p
 }
 
 /* An Envoy reports no edges, but its host is not away. An empty cursor marks it as heard of. */
-static void put_envoys(struct question *q)
+static void put_agentless(struct question *q)
 {
     const struct server_state *s = q->all->server;
     const struct registry_host *h;
 
-    for (size_t i = 0; s->host_hooks.has_envoy && (h = registry_host_each(s->registry, &i));) {
-        if (!session_of(s, h->id) && s->host_hooks.has_envoy(s->host_hooks.arg, h->id))
+    for (size_t i = 0; agentless_count(s) > 0 && (h = registry_host_each(s->registry, &i));) {
+        if (!session_of(s, h->id) && agentless_is_connected(s, h->id))
             node_set(q->after, arena_str(&q->arena, h->id), node_string(&q->arena, STR("")));
     }
 }
@@ -492,7 +492,7 @@ static struct question *ask_agents(struct questions *all, const struct node *bod
     all->first = q;
     send_to_all(q, body, with_paths);
     if (q->wants_edges && !q->named)
-        put_envoys(q);
+        put_agentless(q);
     if (q->waiting.count == 0)
         task_wake(&q->task, 1);
     else

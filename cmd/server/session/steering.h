@@ -13,9 +13,8 @@
 #include "cmd/server/state/state.h"
 
 struct steering_options {
-    /* Open or close the port for agents. Closing it ends the streams of Envoys too. */
+    /* Open or close the port for agents. Closing it disconnects the hosts without one too. */
     int (*set_port)(void *arg, bool is_open, struct err *err);
-    size_t (*count_envoys)(void *arg);
     bool (*is_superseded)(void *arg); /* no agent may get this server's state */
     void *arg;
 };

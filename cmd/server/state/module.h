@@ -1,17 +1,132 @@
-/* The hooks by which a module takes part in the server. Each may be NULL. */
+/* The hooks by which a module takes part in the server. Each may be NULL.
+ *
+ * Flow:      the core calls a hook of all modules, in the order of cmd/modules/table.h. In `open`,
+ *            a module may also add what any part can: jobs, watchers of the store, handlers of
+ *            sessions, routes between servers, `host_hooks` (state.h) and `port` (api_call.h).
+ * Ownership: a module keeps its state in what `open` returns, and finds it by server_module_state.
+ * Threads:   the server's loop. The hooks for settings and keys also run in commands on its files.
+ */
 #pragma once
 
-#include "mesh/base/str.h"
+#include "cmd/server/state/state.h"
 
 struct api;
-struct arena;
+struct api_call;
+struct api_route;
+struct change;
+struct change_result;
 struct confine_review;
+struct expiry_list;
+struct findings;
+struct impact;
+struct json_writer;
+struct key_row;
+struct ledger_admission;
+struct ledger_token;
 struct map;
-struct node;
-struct object_meta;
+struct object;
+struct problems;
+struct registry_host;
+struct serve_request;
+struct service;
+struct settings_type;
+
+struct server_event {
+    enum {
+        SERVER_BECAME_WRITER,  /* server_parts.c, before the jobs start */
+        SERVER_HOST_ADMITTED,  /* enrol.c, when a host that `admit` has accepted is stored */
+        SERVER_HOST_EJECTED,   /* ejections.c, on every server, when its agents are told */
+        SERVER_DRAIN_EXAMINED, /* api_drain.c; commands ask again when the drain is done */
+    } type;
+    struct str host_id;      /* of the ejected host */
+    const struct node *join; /* the request of the admitted host */
+};
+
+/* The steps of every change of documents, also of one that the server makes itself. */
+enum server_change_step {
+    SERVER_CHANGE_CHECK,   /* the set is validated; an error among the findings refuses it */
+    SERVER_CHANGE_WARN,    /* it has no error */
+    SERVER_CHANGE_PREVIEW, /* its result says what it would do to each document */
+    SERVER_CHANGE_PREPARE, /* it writes documents, and is about to be committed */
+};
+
+/* The steps of a change that a caller of the API has asked for. */
+enum server_apply_step {
+    SERVER_APPLY_READ,     /* the core has read its parameters */
+    SERVER_APPLY_QUEUED,   /* its documents are read, and its impact is not examined yet */
+    SERVER_APPLY_EXAMINED, /* the impact is known; warnings can still be added */
+    SERVER_APPLY_DONE,     /* it has succeeded, and the response follows */
+};
+
+struct server_apply {
+    enum server_apply_step step;
+    struct api_call *call;
+    struct change *change;
+    const struct change_result *result;
+    struct impact *impact;
+    struct err *err; /* only with SERVER_APPLY_READ, which alone may fail; the status is then 400 */
+};
+
+/* A request to join that has the token of an identity provider. */
+struct server_join {
+    struct serve_request *r;
+    const struct node *body;
+    struct arena *arena;
+    struct ledger_admission *admission; /* the result */
+    struct str *job;                    /* likewise, for the audit log */
+};
 
 struct server_module {
-    const char *name;
+    /* ---- life ---- */
+
+    /* server_parts.c calls it after the core's parts are open, and before the first publication
+     * and the listeners. NULL stops the server. */
+    void *(*open)(struct api *api, struct err *err);
+    /* server_parts.c, in reverse order, after the sessions and the listeners have closed. */
+    void (*close)(void *state);
+    /* The event's type names the caller. It may come before `open`. */
+    void (*on_event)(struct server_state *s, const struct server_event *e);
+    /* api.c puts them before the routes of documents. A row without a method ends them. */
+    const struct api_route *routes;
+
+    /* ---- server.ini ---- */
+
+    /* settings.c reads them beside [server]. A row without a name ends them. */
+    const struct settings_type *sections;
+    /* settings.c, with all sections of a file whose values are valid by their tables. */
+    void (*check_settings)(struct settings_section *all, struct str file, struct findings *f);
+    /* ownership.c, for the files that belong to the server's account. A path may be NULL. */
+    void (*each_file)(const struct server_settings *s, void (*fn)(void *arg, const char *path),
+                      void *arg);
+    /* server.c, before it filters system calls. Without the launcher no program can be started. */
+    bool (*runs_programs)(const struct server_settings *s);
+
+    /* ---- status ---- */
+
+    /* server_problems.c, for weft status and the metrics. `elsewhere` is as in listening.h. */
+    void (*problems)(const struct api *api, const struct map *elsewhere, struct problems *p);
+    /* api_status.c: write members of /v1/status. */
+    void (*status)(const struct server_state *s, struct json_writer *w);
+    /* control_metrics.c, for each scrape. */
+    void (*metrics)(const struct server_state *s, struct buf *out);
+    /* expiry_sources.c, whenever it lists what has an end. */
+    void (*expiries)(struct expiry_list *l);
+    /* api_host.c: write members of a host's object. */
+    void (*describe_host)(const struct server_state *s, const struct registry_host *h,
+                          struct json_writer *w);
+    /* api_host.c, for a host whose only fault is that health checks fail. */
+    bool (*may_restart)(const struct server_state *s, const struct registry_host *h);
+    /* drain_effects.c: return a sentence about the callers that would go on calling the service on
+     * the host with that name, or nothing. */
+    struct str (*warn_of_drain)(const struct server_state *s, const struct service *service,
+                                struct str host, struct arena *a);
+
+    /* ---- documents ---- */
+
+    /* change.c, at each step. Only SERVER_CHANGE_PREPARE may fail; it sets the result's `err`. */
+    int (*on_change)(struct change *x, enum server_change_step step);
+    /* api_change.c, at each step. *own is NULL at first, and is kept until the request ends. */
+    int (*on_apply)(const struct server_apply *q, void **own);
     /* confine.c, for each document that an editor of some namespaces writes or deletes: refuse with
      * review_refuse() what it may not do. Return true if editors may write this kind of the
      * module; without that answer they may not. */
@@ -22,7 +137,42 @@ struct server_module {
      * the catalog up to date. `elsewhere` is as in listening.h. */
     struct node *(*document_status)(const struct api *api, const struct map *elsewhere,
                                     const struct object_meta *m, struct arena *a);
+
+    /* ---- joins ---- */
+
+    /* enrol.c asks the first module that has it; without one, the join is refused. Return 0 to
+     * admit the host, or respond and return the status. */
+    unsigned (*admit)(struct server_state *s, const struct server_join *join);
+    /* reserved_names.c, for each document of a new revision: list the join tokens that would give
+     * hosts what its rules give them, and return their number. */
+    size_t (*join_rules)(const struct object *o, struct arena *a, struct ledger_token **out);
+
+    /* ---- keys ---- */
+
+    /* authority_row.c gives it a new passphrase, and daily_backup.c a backup when it changes. */
+    const struct key_row *key_row;
+    /* carry_over.c, in a restore: take what must outlast it from the replaced database. */
+    int (*carry_over)(struct store *s, struct store *old, bool has_same_passphrase,
+                      struct err *err);
 };
 
 /* The rows of cmd/modules/table.h that have this part, and then NULL. */
 extern const struct server_module *const server_modules[];
+
+/* Call a hook that returns nothing, in each module that has it. */
+#define SERVER_MODULES_CALL(hook, ...)                                                             \
+    do {                                                                                           \
+        for (const struct server_module *const *each = server_modules; *each; each++) {            \
+            if ((*each)->hook)                                                                     \
+                (*each)->hook(__VA_ARGS__);                                                        \
+        }                                                                                          \
+    } while (0)
+
+int server_modules_open(struct server_state *s, struct api *api, struct err *err) MUST_USE;
+void server_modules_close(struct server_state *s); /* also if none or only some are open */
+/* Return what the module's `open` has returned, or NULL while it is not open. */
+void *server_module_state(const struct server_state *s, const struct server_module *m);
+
+/* These two stop at the first module that fails. `own` has SERVER_MODULES_MAX items. */
+int server_modules_change(struct change *x, enum server_change_step step);
+int server_modules_apply(const struct server_apply *q, void **own);

@@ -1,16 +1,17 @@
 /* DIR/server.ini: written by `weft server init`, edited by people, read at start. */
 #include "cmd/server/state/settings.h"
 
+#include <pthread.h>
 #include <stdio.h>
 
 #include "cmd/cli/command.h"
-#include "cmd/modules/acme/server/acme_settings.h"
+#include "cmd/server/state/module.h"
+#include "mesh/base/bounded.h"
 #include "mesh/document/settings.h"
 #include "mesh/os/file.h"
 #include "mesh/os/server_account.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/service_name.h"
-#include "cmd/modules/workload/common/service_jwt.h"
 #include "pki/token.h"
 #include "proxy/wire/http.h"
 #include "store/records/registry.h"
@@ -128,7 +129,7 @@ static const struct field rows[] = {
      .flags = FIELD_BOUNDED, .def = 72 * HOUR, SCHEMA_BOUNDS(MINUTE, 2160 * HOUR),
      .meaning = "Lifetime of certificates. They are renewed after a sixth of it, and backdated by "
                 "10 minutes for hosts with slow clocks. weft server init sets it to 168h."},
-    {"service_jwt_issuer", FIELD_TEXT, SCHEMA_AT(server_settings, service_jwt_issuer), .flags = FIELD_NOT_EMPTY, .check = service_jwt_check_issuer,
+    {"service_jwt_issuer", FIELD_TEXT, SCHEMA_AT(server_settings, service_jwt_issuer), .flags = FIELD_NOT_EMPTY,
      .meaning = "Issuer of the JWTs that services get with jwt.NAME: an https URL, at which you can publish the files of weft ca jwks. "
                 "If it is not set, none are signed."},
     {"keep_backups", FIELD_UINT32, SCHEMA_AT(server_settings, keep_backups), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000),
@@ -160,23 +161,35 @@ static const struct field rows[] = {
 
 static SCHEMA(schema, "[server]", server_settings, rows);
 
-static const struct settings_type types[] = {
+static struct settings_type types[SERVER_MODULES_MAX] = {
     {"server", &schema, false, NULL},
-    {"acme_account", &acme_binding_schema, true,
-     "An account that you have with an ACME authority (external account binding)."},
-    {"acme_dns", &acme_zone_schema, true,
-     "Hosts in the DNS zone NAME are validated by DNS-01, which wildcards require."},
 };
 
-const struct settings_file server_ini = {
+static struct settings_file file = {
     "weft-server.ini",
     "/etc/weft/server.ini",
     "settings of the weft server",
     "weft server init writes it; weft server run reads it at start. Restart the server after a "
     "change.",
     types,
-    COUNT(types),
+    1,
 };
+
+static void add_sections_of_modules(void)
+{
+    for (const struct server_module *const *m = server_modules; *m; m++) {
+        for (const struct settings_type *type = (*m)->sections; type && type->name; type++)
+            NEXT_SLOT(types, file.type_count, COUNT(types)) = *type;
+    }
+}
+
+const struct settings_file *server_ini(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    (void)pthread_once(&once, add_sections_of_modules); /* it cannot fail */
+    return &file;
+}
 
 static uint64_t sum_text(struct str text)
 {
@@ -225,8 +238,8 @@ int server_settings_parse(struct str text, const char *name, struct arena *a,
     struct findings f;
 
     findings_init(&f, a);
-    if (settings_parse(text, str_from(name), types, COUNT(types), a, &sections, &f) == 0)
-        acme_settings_check(sections, str_from(name), &f);
+    if (settings_parse(text, str_from(name), types, server_ini()->type_count, a, &sections, &f) == 0)
+        SERVER_MODULES_CALL(check_settings, sections, str_from(name), &f);
     if (f.errors > 0)
         return command_findings(&f, err);
     if (check_backup_command(text, name, err))

@@ -30,7 +30,7 @@ struct server_settings {
     const char *ca_passphrase_file; /* NULL: none */
     const char *backup_command;     /* NULL: none */
     const struct node *ignored;     /* keys of mesh/schema/level.h; NULL: none */
-    bool keeps_traffic;             /* also while nobody reads it: traffic.h */
+    bool keeps_traffic;             /* also while nobody reads it */
     bool has_remote_backup;
     enum server_confine confine;
     bool logs_audit;                         /* audit_stream.h */
@@ -41,7 +41,7 @@ struct server_settings {
     int64_t leaf_ns;                         /* life of leaves */
     int64_t withdraw_ns, remove_ns;          /* hosts without a session: presence.h */
     int64_t forget_ns;                       /* unused names: retention.h */
-    const struct settings_section *sections; /* all of the file, for acme_settings.h */
+    const struct settings_section *sections; /* all of the file, for the modules */
     uint64_t text_sum;                       /* of the file, without comment lines */
 };
 
@@ -66,7 +66,7 @@ struct server_settings {
 #define SERVER_UNFINISHED "init.unfinished"    /* there while init is at work, or was cut short */
 #define SERVER_RESTORING  "restore.unfinished" /* the same of restore */
 
-extern const struct settings_file server_ini; /* for the manual */
+const struct settings_file *server_ini(void); /* [server], and then the sections of the modules */
 
 const char *server_config_path(const struct args *a, struct arena *arena);   /* of server.ini */
 const char *server_path(struct arena *a, const char *dir, const char *name); /* DIR/NAME */

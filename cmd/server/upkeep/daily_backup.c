@@ -1,10 +1,11 @@
 #include "cmd/server/upkeep/daily_backup.h"
 
-#include "cmd/modules/workload/server/jwt_signer.h"
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/certs/authority_row.h"
+#include "cmd/server/certs/key_row.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/hold.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/upkeep/backup_folder.h"
 #include "cmd/server/upkeep/expiries.h"
 #include "cmd/server/upkeep/latest_backup.h"
@@ -240,12 +241,27 @@ static void begin(struct daily_backup *b, struct series *x, enum backup_step ste
         s->loop, &(struct offload_job){str_from(x->name), w, make, release}, 0, on_made, b);
 }
 
+static int read_other_keys(struct store *s, struct arena *a, struct str *out, struct err *err)
+{
+    *out = STR("");
+    for (const struct server_module *const *m = server_modules; *m; m++) {
+        struct store_kv row = {0};
+
+        if ((*m)->key_row && store_get(s, str_from((*m)->key_row->name), a, &row, err))
+            return -1;
+        if (row.mod_seq)
+            *out = arena_printf(a, "%.*s%.*s", STR_ARG(*out), STR_ARG(row.value));
+    }
+    return 0;
+}
+
 /* The stored record counts, because a new passphrase is in use here before it is stored. The stages
  * of a rotation cause no backups. */
 static struct backup_mark find_mark(const struct daily_backup *b)
 {
     struct backup_mark mark = b->daily.state.mark;
-    struct store_kv row, jwts;
+    struct store_kv row;
+    struct str others;
     struct ca_view v;
     struct err unread;
     struct arena a;
@@ -255,8 +271,8 @@ static struct backup_mark find_mark(const struct daily_backup *b)
     arena_init(&a);
     if (v.stage == CA_STEADY &&
         store_get(b->server->store, STR(AUTHORITY_ROW), &a, &row, &unread) == 0 &&
-        store_get(b->server->store, STR(JWT_KEYS_ROW), &a, &jwts, &unread) == 0)
-        hash_sha256_2(row.value, jwts.mod_seq ? jwts.value : STR(""), mark.authority);
+        read_other_keys(b->server->store, &a, &others, &unread) == 0)
+        hash_sha256_2(row.value, others, mark.authority);
     arena_done(&a);
     return mark;
 }

@@ -14,6 +14,8 @@
 #include "mesh/base/buf.h"
 #include "mesh/os/problems.h"
 
+#define EXPIRY_NO_END INT64_MAX
+
 struct peer_server;
 struct server_state;
 
@@ -44,6 +46,7 @@ struct expiry_list {
 /* expiry_sources.c: list all, or only the mesh's own certificate authority. */
 void expiry_list_init(struct expiry_list *l, const struct server_state *s, bool is_authority_only,
                       struct arena *a);
+void expiry_list_add(struct expiry_list *l, const struct expiry *e); /* it is copied */
 
 struct str expiry_time(struct arena *a, int64_t at_ms); /* for a sentence */
 

@@ -1,9 +1,8 @@
 /* The table of what has an end. Certificates that documents name, and those of an operator's own
  * etcd, are reported by the agent or server that reads their files. */
-#include "cmd/modules/providers/server/provider_rows.h"
-#include "cmd/modules/providers/server/providers.h"
 #include "cmd/server/certs/rotation.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/storage/etcd_authority.h"
 #include "cmd/server/upkeep/expiries.h"
 #include "cmd/server/upkeep/key_holders.h"
@@ -20,10 +19,8 @@
 #define WARN_CREDENTIAL_MS (14 * CA_DAY_MS)
 #define WARN_TRUSTED_MS    (90 * CA_DAY_MS)
 #define LAPSED_MS          (7 * CA_DAY_MS) /* after its last use, an expired credential is reported */
-#define ADDRESS_IN_USE_MS  (180 * CA_DAY_MS)
-#define NO_END             INT64_MAX
 
-static void add(struct expiry_list *l, const struct expiry *e)
+void expiry_list_add(struct expiry_list *l, const struct expiry *e)
 {
     *l->end = ARENA_NEW(l->arena, struct expiry);
     **l->end = *e;
@@ -88,7 +85,7 @@ static void list_authority(struct expiry_list *l)
     e.remedy = v.next ? finish : root_remedy(l, &v);
     e.end_ms = v.current->root.not_after_ms;
     e.is_near = end == CA_END_ROOT;
-    add(l, &e);
+    expiry_list_add(l, &e);
     e.kind = "issuer";
     e.subject = v.current->not_after_ms < v.current->issuer.not_after_ms
                     ? STR("the certificate of the authority above the issuer")
@@ -96,7 +93,7 @@ static void list_authority(struct expiry_list *l)
     e.remedy = v.next ? finish : issuer_remedy(l, &v);
     e.end_ms = v.current->not_after_ms;
     e.is_near = end == CA_END_ISSUER;
-    add(l, &e);
+    expiry_list_add(l, &e);
 }
 
 /* Copies of root.crt in other programs cannot be seen from here, so these are notes. */
@@ -112,7 +109,8 @@ static void list_former_roots(struct expiry_list *l)
         end_ms = cross.not_after_ms;
     if (end_ms <= l->now_ms)
         return;
-    add(l, &(struct expiry){
+    expiry_list_add(
+        l, &(struct expiry){
                .kind = "former-root",
                .subject = STR("the former certificate of the root"),
                .remedy = STR("give the present ca/root.crt to whatever has an older copy, such as "
@@ -150,7 +148,8 @@ static void list_trusted(struct expiry_list *l)
     for (size_t i = 0; m && i < m->authorities_count; i++) {
         if (!describe_latest(m->authorities[i].pem, &c))
             continue;
-        add(l, &(struct expiry){
+        expiry_list_add(
+            l, &(struct expiry){
                    .kind = "trusted-authority",
                    .name = arena_printf(l->arena, "%zu", i),
                    .subject = arena_printf(
@@ -174,7 +173,8 @@ static void list_etcd(struct expiry_list *l)
         etcd_authority_load(l->server->store, l->arena, &etcd, &absent) ||
         !describe_latest(etcd.signer.cert, &c))
         return;
-    add(l, &(struct expiry){.kind = "etcd-authority",
+    expiry_list_add(
+        l, &(struct expiry){.kind = "etcd-authority",
                             .subject = STR("the authority of etcd"),
                             .remedy = STR("replace it by weft server rotate-key"),
                             .end_ms = c.not_after_ms,
@@ -184,13 +184,13 @@ static void list_etcd(struct expiry_list *l)
 
 /* ---- tokens ---- */
 
-/* When its uses run out at the rate so far; NO_END while that is unknown. */
+/* When its uses run out at the rate so far; EXPIRY_NO_END while that is unknown. */
 static int64_t used_up_ms(const struct ledger_token *t)
 {
     int64_t age_ms = t->used_ms - t->created_ms, used = t->uses_max - t->uses_left;
 
     if (age_ms < LONG_LIVED_MS || used <= 0)
-        return NO_END;
+        return EXPIRY_NO_END;
     return t->used_ms + age_ms / used * t->uses_left;
 }
 
@@ -236,7 +236,7 @@ static void add_token(struct expiry_list *l, const struct ledger_token *t)
                                  STR_ARG(e.subject), (long long)t->uses_left);
         e.end_ms = MAX(end_ms, (l->now_ms / CA_DAY_MS + 1) * CA_DAY_MS);
     }
-    add(l, &e);
+    expiry_list_add(l, &e);
 }
 
 static void list_tokens(struct expiry_list *l)
@@ -282,7 +282,8 @@ static void add_credential(struct expiry_list *l, const struct operator_row *row
                                 "give its holder a new one from weft operator create, and "
                                 "run weft operator revoke %.*s",
                                 STR_ARG(row->id));
-    add(l, &(struct expiry){.kind = is_long_lived ? "credential" : NULL,
+    expiry_list_add(
+        l, &(struct expiry){.kind = is_long_lived ? "credential" : NULL,
                             .name = row->id,
                             .subject = arena_printf(l->arena, "the credential %.*s of %.*s",
                                                     STR_ARG(row->id), STR_ARG(row->name)),
@@ -312,40 +313,19 @@ static void list_credentials(struct expiry_list *l)
     }
 }
 
-static void list_addresses(struct expiry_list *l)
-{
-    struct provider_address *rows;
-    struct err unread;
-    size_t count = 0;
-
-    if (provider_address_list(l->server->store, l->arena, &rows, &count, &unread))
-        return;
-    for (size_t i = 0; i < count; i++) {
-        if (!providers_find(l->server, rows[i].provider))
-            continue;
-        add(l,
-            &(struct expiry){
-                .subject = arena_printf(l->arena,
-                                        "the address with which machines join by the provider %.*s",
-                                        STR_ARG(rows[i].provider)),
-                .remedy = STR("put the output of weft address into their images, and let one "
-                              "of them join"),
-                .end_ms = NO_END,
-                .code = l->now_ms - rows[i].used_ms < ADDRESS_IN_USE_MS ? PROBLEM_JOIN_TOKEN_EXPIRY
-                                                                        : PROBLEM_NOTE,
-                .address = rows[i].address,
-                .created_ms = rows[i].used_ms});
-    }
-}
-
 /* ---- the table ---- */
+
+static void list_modules(struct expiry_list *l)
+{
+    SERVER_MODULES_CALL(expiries, l);
+}
 
 static const struct {
     void (*list)(struct expiry_list *l);
     bool is_authority;
 } sources[] = {
-    {list_authority, true}, {list_former_roots, true}, {list_trusted, false},   {list_etcd, false},
-    {list_tokens, false},   {list_credentials, false}, {list_addresses, false},
+    {list_authority, true}, {list_former_roots, true}, {list_trusted, false}, {list_etcd, false},
+    {list_tokens, false},   {list_credentials, false}, {list_modules, false},
 };
 
 void expiry_list_init(struct expiry_list *l, const struct server_state *s, bool is_authority_only,

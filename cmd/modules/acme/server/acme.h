@@ -6,7 +6,7 @@
  * Servers:   the writer orders. Certificates and open challenges are rows, which every server
  *            publishes, and the authority is asked to validate when all have pushed the response. A
  *            new writer drops the open challenges and starts over, but obeys a stored Retry-After.
- * Ownership: server.c owns it. Accounts and certificates are stored by cmd/modules/acme/server/acme_rows.h.
+ * Ownership: module.c owns it. Accounts and certificates are stored by cmd/modules/acme/server/acme_rows.h.
  *            The last good certificate stays until there is another, or without its Credential
  *            until it ends. The first may be one that the gateways had before
  *            (cmd/modules/acme/server/former_certificate.h).
@@ -31,7 +31,8 @@ struct acme_status {
 };
 
 struct acme *acme_new(struct server_state *s, struct err *err) MUST_USE;
-void acme_free(struct acme *a); /* NULL is fine */
+void acme_free(struct acme *a);                            /* NULL is fine */
+struct acme *acme_of_server(const struct server_state *s); /* module.c */
 /* Add a problem for each Credential whose last order failed, or that has a host that cannot be
  * ordered. Only the writer has any. */
 void acme_problems(const struct acme *a, struct problems *p);

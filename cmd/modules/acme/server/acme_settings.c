@@ -51,6 +51,14 @@ static const struct field zone_rows[] = {
 SCHEMA(acme_binding_schema, "[acme_account]", acme_binding, binding_rows);
 SCHEMA(acme_zone_schema, "[acme_dns]", acme_zone, zone_rows);
 
+const struct settings_type acme_sections[] = {
+    {"acme_account", &acme_binding_schema, true,
+     "An account that you have with an ACME authority (external account binding)."},
+    {"acme_dns", &acme_zone_schema, true,
+     "Hosts in the DNS zone NAME are validated by DNS-01, which wildcards require."},
+    {0},
+};
+
 const struct acme_binding *acme_binding_find(const struct settings_section *all,
                                              struct str directory)
 {

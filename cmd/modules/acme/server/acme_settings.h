@@ -6,11 +6,7 @@
 
 #include "mesh/base/addr.h"
 #include "mesh/base/err.h"
-
-struct findings;
-struct node;
-struct schema;
-struct settings_section;
+#include "mesh/document/settings.h"
 
 #define ACME_SECRET_BYTES 4096u
 
@@ -32,6 +28,7 @@ struct acme_zone {
 };
 
 extern const struct schema acme_binding_schema, acme_zone_schema;
+extern const struct settings_type acme_sections[];
 
 /* Check the sections of both kinds, and complete them. Other sections are passed over. */
 void acme_settings_check(struct settings_section *all, struct str file, struct findings *f);

@@ -1,8 +1,9 @@
 /* POST /v1/agent/deploy: the turn of a deploy, who needs the instance, and the others' calls. */
+#include "cmd/modules/deploy/server/api_deploy.h"
+
 #include "cmd/modules/deploy/server/deploy_turns.h"
 #include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/api/routes/drain_effects.h"
-#include "cmd/server/api/routes/routes.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/limits.h"
@@ -122,7 +123,7 @@ static void ask_others(struct api_call *c, const struct turn_report *r, const st
         const struct node *cursor = node_get(after, one->host_id);
 
         if (str_eq(one->host_id, r->host_id) ||
-            deploy_turns_cover(c->api->deploy_turns, r->service, one))
+            deploy_turns_cover(deploy_turns_of(c->server), r->service, one))
             continue;
         node_append(hosts, node_string(a, one->host_id));
         if (cursor && cursor->text.n <= RECORD_QUERY_TEXT_MAX &&
@@ -261,7 +262,7 @@ static void write_effects(struct api_call *c, const struct instance_choice *choi
 static int take_report(struct api_call *c, const struct turn_report *r, const struct offers *o,
                        struct turn_answer *answer, struct err *err)
 {
-    struct deploy_turns *turns = c->api->deploy_turns;
+    struct deploy_turns *turns = deploy_turns_of(c->server);
     struct str stored, text;
     bool is_granted;
 
@@ -274,7 +275,7 @@ static int take_report(struct api_call *c, const struct turn_report *r, const st
     if (str_eq(text, stored))
         return 0;
     if (r->state <= TURN_ACTIVE)
-        traffic_refresh(c->api->traffic);
+        traffic_refresh(traffic_of(c->server));
     return turn_rows_put(c->server->store, text, err) && is_granted && o->count > 1 ? -1 : 0;
 }
 

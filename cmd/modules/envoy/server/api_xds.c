@@ -1,8 +1,9 @@
 /* xDS without a stream: Envoy's REST-JSON polling, and all resources at once for `weft export xds`.
  */
+#include "cmd/modules/envoy/server/api_xds.h"
+
 #include "cmd/modules/envoy/server/envoy_parts.h"
 #include "cmd/server/api/dispatch/dispatch.h"
-#include "cmd/server/api/routes/routes.h"
 #include "cmd/server/session/hold.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/secret.h"
@@ -158,7 +159,7 @@ void api_discovery(struct api_call *c)
     if (json_read(c->r->body, &c->arena, &request, &err) == 0) {
         source.has_drain_zone =
             str_eq(node_text(request, "node.locality.zone"), STR(ENVOY_DRAIN_ZONE));
-        e = envoy_poll(c->api->envoys, c->caller.host_id, c->r,
+        e = envoy_poll(envoys_of(c->server), c->caller.host_id, c->r,
                        node_text(request, "node.metadata." XDS_METADATA), source, POLL_LEASE_MS,
                        &err);
     }
@@ -225,8 +226,8 @@ static struct envoy *read_export(struct api_call *c, bool *can_renew, struct err
                       DIRECTORY_BYTES);
         return NULL;
     }
-    e = envoy_poll(c->api->envoys, c->caller.host_id, c->r, node_text(request, "metadata"), source,
-                   EXPORT_LEASE_MS, err);
+    e = envoy_poll(envoys_of(c->server), c->caller.host_id, c->r, node_text(request, "metadata"),
+                   source, EXPORT_LEASE_MS, err);
     if (e) /* all files are written anyway */
         (void)envoy_take_stamp(e, XDS_STAMPED, node_text(request, "stamp"));
     return e;

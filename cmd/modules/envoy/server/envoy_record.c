@@ -140,11 +140,6 @@ void envoy_record_done(struct envoy_record *r)
     str_free(r->node);
 }
 
-bool envoy_record_exists(const struct server_state *s, struct str host_id)
-{
-    return envoy_row_exists(s->store, host_id);
-}
-
 bool envoy_record_has_short_drain(const struct server_state *s, struct str host_id)
 {
     struct envoy_row row = {0};

@@ -5,11 +5,6 @@
 #include "store/records/registry.h"
 #include "store/records/row.h"
 
-struct str envoy_row_path(struct arena *a, struct str host_id)
-{
-    return arena_printf(a, "/envoy/%.*s", STR_ARG(host_id));
-}
-
 struct str envoy_row_encode(const struct envoy_row *row, struct arena *a)
 {
     struct row_writer r;
@@ -29,7 +24,7 @@ int envoy_row_write(struct store *s, struct str host_id, struct str text, struct
 
     store_txn_init(t);
     store_txn_if(t, STORE_EXISTS, registry_host_path(&t->arena, host_id));
-    store_txn_put(t, envoy_row_path(&t->arena, host_id), text);
+    store_txn_put(t, registry_agentless_path(&t->arena, host_id), text);
     rc = store_commit(s, t, &ignored, err);
     store_txn_done(t);
     mem_free(t);
@@ -43,7 +38,7 @@ int envoy_row_read(struct store *s, struct str host_id, struct arena *a, struct 
     struct store_kv kv;
     struct buf record;
 
-    if (store_get(s, envoy_row_path(a, host_id), a, &kv, err) ||
+    if (store_get(s, registry_agentless_path(a, host_id), a, &kv, err) ||
         (kv.mod_seq && row_parse(kv.value, "the row of an Envoy", a, &row, err)))
         return -1;
     buf_init(&record, SIZE_MAX / 2);
@@ -53,20 +48,4 @@ int envoy_row_read(struct store *s, struct str host_id, struct arena *a, struct 
                               node_is_true(row, "short_drain")};
     buf_done(&record);
     return 0;
-}
-
-bool envoy_row_exists(struct store *s, struct str host_id)
-{
-    struct store_range range = {.limit = 1, .keys_only = true};
-    struct err ignored; /* as if there were none */
-    struct store_kv *rows;
-    struct arena a;
-    size_t count = 0;
-
-    arena_init(&a);
-    range.prefix = envoy_row_path(&a, host_id); /* all ids have one length */
-    if (store_list(s, &range, &a, &rows, &count, NULL, &ignored))
-        count = 0;
-    arena_done(&a);
-    return count > 0;
 }

@@ -17,11 +17,9 @@ struct envoy_row {
     bool has_short_drain;
 };
 
-struct str envoy_row_path(struct arena *a, struct str host_id);
 struct str envoy_row_encode(const struct envoy_row *row, struct arena *a);
 /* `text` is from envoy_row_encode. Nothing is written if the host has been removed. */
 int envoy_row_write(struct store *s, struct str host_id, struct str text, struct err *err) MUST_USE;
 /* Without a row, *out is all zero. */
 int envoy_row_read(struct store *s, struct str host_id, struct arena *a, struct envoy_row *out,
                    struct err *err) MUST_USE;
-bool envoy_row_exists(struct store *s, struct str host_id);

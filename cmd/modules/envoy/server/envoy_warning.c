@@ -12,8 +12,9 @@ static bool has_envoy(const struct api_call *c, const struct registry_host *h)
 {
     const struct presences *presences = c->server->presences;
 
-    return envoy_of(c->api->envoys, h->id) || presence_has_envoy(presences, h->id) ||
-           (!presence_has_agent(presences, h->id) && envoy_record_exists(c->server, h->id));
+    return agentless_is_connected(c->server, h->id) || presence_has_envoy(presences, h->id) ||
+           (!presence_has_agent(presences, h->id) &&
+            registry_is_agentless(c->server->store, h->id));
 }
 
 /* The names of the hosts with Envoy that the caller may see. */
@@ -63,7 +64,7 @@ static struct str describe_drains(const struct server_state *s, const struct nod
 
 void envoy_warning_prepare(const struct api_call *c, const struct change *x, struct impact *m)
 {
-    m->envoys = x->findings.errors ? NULL : list_hosts(c, x->arena);
+    m->agentless = x->findings.errors ? NULL : list_hosts(c, x->arena);
     m->would_drain = envoy_would_drain;
 }
 
@@ -77,7 +78,7 @@ void envoy_warning_add(const struct api_call *c, struct change *x, const struct 
             ->hint = describe_drains(c->server, m->drained, x->arena);
 }
 
-struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a)
+static struct str describe_ejection(const struct api_call *c, struct arena *a)
 {
     const struct node *hosts = list_hosts(c, a);
 
@@ -88,21 +89,29 @@ struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a)
         STR_ARG(name_hosts(hosts, a)), STR_ARG(describe_drains(c->server, hosts, a)));
 }
 
-struct str envoy_warning_name_hosts(const struct api_call *c, struct arena *a)
+struct str envoy_warning_name_proxies(const struct api_call *c, struct arena *a)
 {
     const struct node *hosts = list_hosts(c, a);
 
-    return hosts->count > 0 ? name_hosts(hosts, a) : STR_NONE;
+    return hosts->count > 0 ? arena_printf(a, "Envoy on %.*s", STR_ARG(name_hosts(hosts, a)))
+                            : STR_NONE;
 }
 
-struct str envoy_warning_of_removal(const struct api_call *c, struct str name, struct arena *a)
+static struct str describe_removal(const struct api_call *c, struct str name, struct arena *a)
 {
-    const struct str hosts = envoy_warning_name_hosts(c, a);
+    const struct str hosts = envoy_warning_name_proxies(c, a);
 
     if (hosts.n == 0)
         return STR_NONE;
     return arena_printf(a,
-                        "Envoy on %.*s keeps the streams and TCP connections that the host has "
+                        "%.*s keeps the streams and TCP connections that the host has "
                         "open; to end them: weft host eject %.*s",
                         STR_ARG(hosts), STR_ARG(name));
+}
+
+void envoy_warning_of_host(struct api_call *c, struct str removed)
+{
+    json_str_if(&c->writer, "envoyWarning",
+                removed.n > 0 ? describe_removal(c, removed, &c->arena)
+                              : describe_ejection(c, &c->arena));
 }

@@ -15,9 +15,8 @@ struct impact;
 void envoy_warning_prepare(const struct api_call *c, const struct change *x, struct impact *m);
 void envoy_warning_add(const struct api_call *c, struct change *x, const struct impact *m);
 
-/* Say that Envoys drain listeners for an ejection or a revoked grant. Empty if there is none. */
-struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a);
-/* Say that Envoys keep the open streams of a removed host. Empty if there is none. */
-struct str envoy_warning_of_removal(const struct api_call *c, struct str name, struct arena *a);
-/* Name the hosts with Envoy, as in "edge and 2 more". Empty if there is none. */
-struct str envoy_warning_name_hosts(const struct api_call *c, struct arena *a);
+/* Say that Envoys drain listeners for an ejection or a revoked grant, or that they keep the open
+ * streams of the host with the name `removed`. */
+void envoy_warning_of_host(struct api_call *c, struct str removed);
+/* Such as "Envoy on edge and 2 more". Empty if there is none. */
+struct str envoy_warning_name_proxies(const struct api_call *c, struct arena *a);

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/modules/envoy/server/envoy_warning.h"
 #include "cmd/server/auth/role.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/publish/host_view.h"
@@ -686,8 +687,9 @@ static void follow(struct envoys *all, const struct change_set *touched)
     }
 }
 
-void envoys_recertify(struct envoys *all)
+static void recertify(void *arg)
 {
+    struct envoys *all = arg;
     const struct map_entry *one;
 
     for (size_t i = 0; (one = map_each(&all->by_host, &i));)
@@ -716,8 +718,9 @@ static void on_evicted(void *arg, struct str host_id, const char *why)
         forget(e, why);
 }
 
-void envoys_disconnect(struct envoys *all, const char *why)
+static void disconnect_all(void *arg, const char *why)
 {
+    const struct envoys *all = arg;
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(&all->by_host, &i));)
@@ -764,9 +767,9 @@ static void on_certified(void *arg, struct str host_id, int64_t not_after_ms)
         e->host_certificate_ms = MAX(e->host_certificate_ms, not_after_ms);
 }
 
-size_t envoys_count(const struct envoys *all)
+static size_t count_connected(void *arg)
 {
-    return all->connected;
+    return ((const struct envoys *)arg)->connected;
 }
 
 const struct envoy *envoy_of(const struct envoys *all, struct str host_id)
@@ -779,6 +782,16 @@ const struct envoy *envoy_of(const struct envoys *all, struct str host_id)
 static bool has_envoy(void *arg, struct str host_id)
 {
     return envoy_of(arg, host_id) != NULL;
+}
+
+static void describe_host(void *all, struct str host_id, struct json_writer *w)
+{
+    envoy_json(envoy_of(all, host_id), w);
+}
+
+static bool follows_authority(void *all, struct str host_id)
+{
+    return envoy_follows_authority(envoy_of(all, host_id));
 }
 
 static bool has_publication(const struct envoy *e, uint64_t publication)
@@ -823,7 +836,7 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
 
 static bool has_readers(void *arg)
 {
-    return envoys_count(arg) > 0;
+    return count_connected(arg) > 0;
 }
 
 struct envoys *envoys_new(struct server_state *s, struct err *err)
@@ -850,8 +863,15 @@ struct envoys *envoys_new(struct server_state *s, struct err *err)
                                         .on_certified = on_certified,
                                         .on_hold = on_hold,
                                         .on_stamp = on_stamp,
-                                        .has_envoy = has_envoy,
-                                        .awaits_envoy = awaits_envoy,
+                                        .is_connected = has_envoy,
+                                        .awaits = awaits_envoy,
+                                        .count = count_connected,
+                                        .disconnect = disconnect_all,
+                                        .describe = describe_host,
+                                        .follows_authority = follows_authority,
+                                        .recertify = recertify,
+                                        .warn = envoy_warning_of_host,
+                                        .name_proxies = envoy_warning_name_proxies,
                                         .arg = all};
     task_init(&all->task, s->loop, run_all);
     timer_init(&all->timer, &all->task, NOTE_NEXT);

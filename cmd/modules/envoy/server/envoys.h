@@ -33,13 +33,11 @@ struct serve_request;
 struct view_cache;
 
 struct envoys *envoys_new(struct server_state *s, struct err *err) MUST_USE;
-void envoys_free(struct envoys *all); /* NULL is fine */
+void envoys_free(struct envoys *all);                   /* NULL is fine */
+struct envoys *envoys_of(const struct server_state *s); /* module.c */
 
 /* A connection of HTTP/2 to the TLS port, as for serve_options.on_http2. */
 void envoys_accept(struct envoys *all, const struct serve_request *who, struct io *io);
-void envoys_recertify(struct envoys *all); /* call when the issuer or the roots have changed */
-void envoys_disconnect(struct envoys *all, const char *why);
-size_t envoys_count(const struct envoys *all); /* that are connected */
 
 /* NULL unless it is connected */
 const struct envoy *envoy_of(const struct envoys *all, struct str host_id);
@@ -47,8 +45,6 @@ const struct envoy *envoy_of(const struct envoys *all, struct str host_id);
 bool envoy_follows_authority(const struct envoy *e);
 void envoy_json(const struct envoy *e, struct json_writer *w); /* as session_json */
 
-/* Has an Envoy of this host ever been configured, by whichever server? */
-bool envoy_record_exists(const struct server_state *s, struct str host_id);
 bool envoy_record_has_short_drain(const struct server_state *s, struct str host_id);
 /* Would that Envoy drain a listener, if the second catalog replaced the first? */
 bool envoy_would_drain(const struct server_state *s, const struct registry_host *h,

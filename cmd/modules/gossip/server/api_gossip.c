@@ -1,11 +1,12 @@
 /* /v1/gossip: zones whose hosts watch each other. */
+#include "cmd/modules/gossip/server/api_gossip.h"
+
 #include "cmd/modules/gossip/server/gossip_zones.h"
-#include "cmd/server/api/routes/routes.h"
 #include "store/records/ledger.h"
 
 void api_list_gossip(struct api_call *c)
 {
-    gossip_zones_json(c->api->gossip_zones, api_begin_list(c));
+    gossip_zones_json(gossip_zones_of(c->server), api_begin_list(c));
     api_end(c, 200);
 }
 
@@ -26,7 +27,7 @@ static void change(struct api_call *c, const char *action, change_fn *fn)
 
     role_audit(c->server, c->r, action, &c->arena, &audit);
     api_read_body(c, &zone);
-    if (fn(c->api->gossip_zones, zone, &audit, &err)) {
+    if (fn(gossip_zones_of(c->server), zone, &audit, &err)) {
         reply_err(c->r, &err);
         return;
     }

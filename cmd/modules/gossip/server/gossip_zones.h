@@ -9,7 +9,7 @@
  *            sends it to the agents, on every server. gossip_servers.h is the rest of what servers
  *            share.
  * Limits:    GOSSIP_AWAY_MAX hosts in one report of an agent; the rest is ignored.
- * Ownership: server.c owns it. The keys are stored by cmd/modules/gossip/server/gossip_keys.h.
+ * Ownership: module.c owns it. The keys are stored by cmd/modules/gossip/server/gossip_keys.h.
  * Threads:   the server's loop.
  */
 #pragma once
@@ -27,7 +27,8 @@ struct server_state;
 struct session;
 
 struct gossip_zones *gossip_zones_new(struct server_state *s, struct err *err);
-void gossip_zones_free(struct gossip_zones *z); /* NULL is fine */
+void gossip_zones_free(struct gossip_zones *z);                     /* NULL is fine */
+struct gossip_zones *gossip_zones_of(const struct server_state *s); /* module.c */
 
 /* `zone`: "REGION/ZONE", or empty for hosts without a locality. */
 int gossip_zones_enable(struct gossip_zones *z, struct str zone, struct ledger_audit *audit,

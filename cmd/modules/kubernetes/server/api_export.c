@@ -1,7 +1,7 @@
 /* /v1/export/istio: the services of this mesh as ServiceEntries for a cluster with Istio, whose
  * sidecars reach them through this mesh's gateways with AUTO_PASSTHROUGH. */
 #include "cmd/modules/kubernetes/server/export_routes.h"
-#include "cmd/server/api/routes/routes.h"
+#include "cmd/modules/kubernetes/server/api_export.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/entitlement.h"

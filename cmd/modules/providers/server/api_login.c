@@ -1,7 +1,8 @@
 /* /v1/login: an operator's credential for the token of an IdentityProvider. */
+#include "cmd/modules/providers/server/api_login.h"
+
 #include "cmd/modules/providers/server/login.h"
 #include "cmd/server/api/routes/api_operators.h"
-#include "cmd/server/api/routes/routes.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
@@ -128,7 +129,7 @@ static int ask_userinfo(struct login *l, struct provider_refusal *refusal)
             refusal, 401, false,
             "the token lacks claims that the rules need, and there is no access "
             "token to ask the provider for them; log in by browser or --device");
-    l->fetch = providers_fetch_userinfo(l->server->providers, l->provider, l->access_token,
+    l->fetch = providers_fetch_userinfo(providers_of(l->server), l->provider, l->access_token,
                                         on_userinfo, l, &err);
     if (!l->fetch)
         return providers_refuse(refusal, 502, false, "UserInfo cannot be asked: %s", err.text);
@@ -140,7 +141,7 @@ static int ask_userinfo(struct login *l, struct provider_refusal *refusal)
 static bool needs_userinfo(struct login *l, const struct verified *v)
 {
     return !l->has_userinfo && login_needs_userinfo(v, l->access_token.n > 0, &l->arena) &&
-           providers_userinfo_url(l->server->providers, l->provider, &l->arena).n > 0;
+           providers_userinfo_url(providers_of(l->server), l->provider, &l->arena).n > 0;
 }
 
 /* It starts again after UserInfo, because the document may have changed in between. */

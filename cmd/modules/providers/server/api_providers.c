@@ -1,7 +1,8 @@
 /* /v1/address and /v1/providers: what machines need to join by an IdentityProvider. */
+#include "cmd/modules/providers/server/api_providers.h"
+
 #include "cmd/modules/providers/server/admission.h"
 #include "cmd/modules/providers/server/login.h"
-#include "cmd/server/api/routes/routes.h"
 #include "cmd/server/hosts/enrol.h"
 #include "pki/ca.h"
 #include "pki/token.h"

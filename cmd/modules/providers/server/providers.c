@@ -71,10 +71,7 @@ struct providers {
 
 const struct identity_provider *providers_find(const struct server_state *s, struct str name)
 {
-    const struct object_meta meta = {.kind = kind_get(KIND_IDENTITY_PROVIDER),
-                                     .ns = str_from(s->settings.root_namespace),
-                                     .name = name};
-    const struct object *o = validate_index_find(publish_index(s->publish), &meta);
+    const struct object *o = publish_find_global(s->publish, KIND_IDENTITY_PROVIDER, name);
 
     return o ? o->spec : NULL;
 }
@@ -522,8 +519,8 @@ bool providers_refresh(struct server_state *s, struct str name)
 {
     struct provider *p;
 
-    follow(s->providers);
-    p = map_get(&s->providers->items, name);
+    follow(providers_of(s));
+    p = map_get(&providers_of(s)->items, name);
     if (!p || !may_be_outdated(p))
         return false;
     if (!key_fetch_is_running(&p->fetch))
@@ -551,8 +548,8 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
             refusal, 503, false,
             "the server may be behind its hosts, so its IdentityProviders admit "
             "nobody; see weft status");
-    follow(s->providers);
-    p = map_get(&s->providers->items, name);
+    follow(providers_of(s));
+    p = map_get(&providers_of(s)->items, name);
     if (!p || (!p->keys && p->fetch.uri.n == 0))
         return providers_refuse(refusal, 503, false, "the provider has no keys; see weft status");
     if (!has_keys(p))

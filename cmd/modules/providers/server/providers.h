@@ -5,7 +5,7 @@
  *            has the logins reviewed when the rules change (review.h).
  * Errors:    a failed fetch raises a problem and is repeated. The last keys, which are also in the
  *            store, serve for PROVIDERS_KEYS_KEEP_MS.
- * Ownership: server_parts.c owns it. Documents are valid until the end of the turn.
+ * Ownership: module.c owns it. Documents are valid until the end of the turn.
  * Threads:   the server's loop.
  * Safety:    a document cannot make the server call a link-local or cloud metadata address.
  */
@@ -22,7 +22,8 @@ struct providers;
 struct serve_request;
 
 struct providers *providers_new(struct server_state *s, struct err *err) MUST_USE;
-void providers_free(struct providers *all); /* NULL is fine */
+void providers_free(struct providers *all);                   /* NULL is fine */
+struct providers *providers_of(const struct server_state *s); /* module.c */
 
 /* NULL if there is no such provider. */
 const struct identity_provider *providers_find(const struct server_state *s, struct str name);

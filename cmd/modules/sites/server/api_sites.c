@@ -2,6 +2,8 @@
  *
  * A site is a Gateway with SITE_LABEL, and the documents that are named after it. An operation
  * writes them (cmd/modules/sites/plan/plan.h); this file only reads them. */
+#include "cmd/modules/sites/server/api_sites.h"
+
 #include "cmd/modules/acme/server/acme.h"
 #include "cmd/modules/acme/server/acme_challenge.h"
 #include "cmd/modules/acme/server/acme_settings.h"
@@ -9,7 +11,6 @@
 #include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/api/call/api_select.h"
 #include "cmd/server/api/dispatch/peer_query.h"
-#include "cmd/server/api/routes/routes.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/publish.h"
@@ -86,8 +87,9 @@ static void write_certificate(struct api_call *c, const struct object *credentia
                               const struct str *hosts, size_t host_count)
 {
     const struct credential *spec = credential ? credential->spec : &(struct credential){0};
-    const struct acme_status status = spec->acme ? acme_status(c->api->acme, credential)
-                                                 : (struct acme_status){.chain = spec->certificate};
+    const struct acme_status status = spec->acme
+                                          ? acme_status(acme_of_server(c->server), credential)
+                                          : (struct acme_status){.chain = spec->certificate};
     struct json_writer *w = &c->writer;
     struct cert_info info;
     struct err ignored; /* it was checked when it was stored */
@@ -146,8 +148,8 @@ void api_order_certificate(struct api_call *c)
         return;
     }
     if (api_switch(c, "renew"))
-        acme_make_due(c->api->acme, o);
-    acme_order_now(c->api->acme, o);
+        acme_make_due(acme_of_server(c->server), o);
+    acme_order_now(acme_of_server(c->server), o);
     (void)api_begin(c);
     write_certificate(c, o, NULL, 0);
     api_end(c, 200);
@@ -477,7 +479,7 @@ void api_list_sites(struct api_call *c)
     struct map failed = {0};
     struct str backend;
 
-    traffic_list_unanswered(c->api->traffic, &failed);
+    traffic_list_unanswered(traffic_of(c->server), &failed);
     for (size_t i = 0; i < found.count; i++) {
         if (site_is_gateway(found.items[i]))
             write_site(c, found.items[i], &gateways, &failed, survey);

@@ -248,7 +248,7 @@ void site_problems(const struct api *api, const struct map *elsewhere, struct pr
 
     arena_init(&a);
     hosts = listening_survey_new(api, elsewhere, &a);
-    traffic_list_unanswered(api->traffic, &failed);
+    traffic_list_unanswered(traffic_of(api->server), &failed);
     for (size_t i = 0; i < count; i++) {
         struct str failure;
 

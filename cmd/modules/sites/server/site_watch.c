@@ -1,8 +1,8 @@
 #include "cmd/modules/sites/server/site_watch.h"
 
 #include "cmd/modules/sites/common/publish_undo.h"
+#include "cmd/modules/sites/server/api_sites.h"
 #include "cmd/server/api/dispatch/operation.h"
-#include "cmd/server/api/routes/routes.h"
 #include "cmd/server/change/change.h"
 #include "mesh/analysis/relations.h"
 #include "mesh/base/duration.h"

@@ -1,7 +1,8 @@
 /* What agents know of the traffic: /v1/traffic, /v1/requests and /v1/callers. */
+#include "cmd/modules/traffic/server/api_traffic.h"
+
 #include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/api/dispatch/peer_query.h"
-#include "cmd/server/api/routes/routes.h"
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/limits.h"
@@ -19,7 +20,7 @@ const char *const api_findings_query[] = {"last", "from", "to", NULL};
 static void reply(struct api_call *c, struct traffic_query *q)
 {
     q->own = c->caller.reads_own ? c->caller.namespaces : STR_NONE;
-    traffic_reply(c->api->traffic, c->r, q);
+    traffic_reply(traffic_of(c->server), c->r, q);
 }
 
 void api_traffic(struct api_call *c)

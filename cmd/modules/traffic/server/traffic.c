@@ -155,8 +155,10 @@ static void release_readers(struct traffic *t, bool has_round)
     }
 }
 
-void traffic_write_status(const struct traffic *t, struct json_writer *w)
+void traffic_write_status(const struct server_state *s, struct json_writer *w)
 {
+    const struct traffic *t = traffic_of(s);
+
     if (!t->history)
         return;
     json_time(w, "trafficSince", MAX(t->history->since_ms, t->history->now_ms - HOUR_MS));
@@ -181,8 +183,9 @@ static bool is_served(const struct server_state *s, const struct registry_worklo
     return false;
 }
 
-bool traffic_may_restart(const struct traffic *t, const struct registry_host *h)
+bool traffic_may_restart(const struct server_state *s, const struct registry_host *h)
 {
+    const struct traffic *t = traffic_of(s);
     const struct registry_workload *all;
     size_t count;
 
@@ -229,8 +232,10 @@ static void write_accounted(const struct traffic *t, struct buf *out)
     roster_done(&roster);
 }
 
-void traffic_metrics(const struct traffic *t, struct buf *out)
+void traffic_metrics(const struct server_state *s, struct buf *out)
 {
+    const struct traffic *t = traffic_of(s);
+
     metric_head(out, "weft_traffic_judged", "gauge",
                 "1 if this server judges the traffic all the time, which keep_traffic sets.");
     buf_printf(out, "weft_traffic_judged %d\n", t && t->server->settings.keeps_traffic);
@@ -360,9 +365,10 @@ static void read_not_listening(struct traffic *t, const struct node *answer, str
     }
 }
 
-void traffic_write_not_listening(const struct traffic *t, const struct registry_host *h,
+void traffic_write_not_listening(const struct server_state *s, const struct registry_host *h,
                                  struct json_writer *w)
 {
+    const struct traffic *t = traffic_of(s);
     const struct node *list = t ? map_get(&t->not_listening, h->id) : NULL;
 
     if (!list)

@@ -31,21 +31,22 @@ struct traffic_query {
 struct traffic *traffic_new(struct server_state *s, struct questions *questions);
 /* Call after the API's listeners are freed, and before `questions` is. NULL is fine. */
 void traffic_free(struct traffic *t);
+struct traffic *traffic_of(const struct server_state *s); /* module.c; NULL while it is not open */
 /* Respond, at once or after the next round. The query is copied. */
 void traffic_reply(struct traffic *t, struct serve_request *r, const struct traffic_query *q);
 /* Begin a round for traffic_history(), unless the last is recent. `t` may be NULL. */
 void traffic_refresh(struct traffic *t);
 /* Write the members of /v1/status about the traffic, if the server collects it. */
-void traffic_write_status(const struct traffic *t, struct json_writer *w);
+void traffic_write_status(const struct server_state *s, struct json_writer *w);
 /* True if the unhealthy instances of a host may just be restarting: each was serving recently, and
- * another instance of its service takes the calls. `t` may be NULL. */
-bool traffic_may_restart(const struct traffic *t, const struct registry_host *h);
-/* Write the member `notListening` of a host, as of the last round. `t` may be NULL. */
-void traffic_write_not_listening(const struct traffic *t, const struct registry_host *h,
+ * another instance of its service takes the calls. */
+bool traffic_may_restart(const struct server_state *s, const struct registry_host *h);
+/* Write the member `notListening` of a host, as of the last round. */
+void traffic_write_not_listening(const struct server_state *s, const struct registry_host *h,
                                  struct json_writer *w);
 /* The history as of the last round, for bypass.h, or NULL. `t` may be NULL. */
 const struct history *traffic_history(const struct traffic *t);
-void traffic_metrics(const struct traffic *t, struct buf *out);
+void traffic_metrics(const struct server_state *s, struct buf *out);
 /* Fill an empty map with the services whose last request from a gateway, within an hour, got 502,
  * 503 or 504 from an agent: NAMESPACE/NAME -> its struct history_key. `t` may be NULL. */
 void traffic_list_unanswered(const struct traffic *t, struct map *out);

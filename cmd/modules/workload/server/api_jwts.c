@@ -1,7 +1,8 @@
 /* The JWTs of services: issuing them to hosts, and their keys. Any server answers. */
+#include "cmd/modules/workload/server/api_jwts.h"
+
 #include "cmd/modules/workload/common/service_jwt.h"
 #include "cmd/modules/workload/server/jwt_signer.h"
-#include "cmd/server/api/routes/routes.h"
 #include "cmd/server/hosts/enrol.h"
 #include "mesh/base/mem.h"
 #include "mesh/schema/identity.h"
@@ -64,7 +65,7 @@ static void answer_item(struct api_call *c, const struct registry_host *h, const
     buf_init(&token, JWT_BYTES_MAX);
     json_object(w, NULL);
     if (read_claims(c, h, item, &claims, &err) ||
-        jwt_signer_sign(c->api->jwt_signer, &claims, &token, &err)) {
+        jwt_signer_sign(jwt_signer_of(c->server), &claims, &token, &err)) {
         json_cstr(w, "problem", err.text);
         json_flag(w, "refused", err.code == ERR_DENIED);
     } else {
@@ -88,7 +89,7 @@ static int read_requests(struct api_call *c, const struct registry_host *h,
     if ((*list)->count == 0 || (*list)->count > SERVICE_JWT_REQUESTS_MAX)
         return err_set(err, ERR_INVALID, "requests must be a list of 1 to %u",
                        SERVICE_JWT_REQUESTS_MAX);
-    return jwt_signer_check(c->api->jwt_signer, err);
+    return jwt_signer_check(jwt_signer_of(c->server), err);
 }
 
 void api_issue_jwts(struct api_call *c)
@@ -115,19 +116,20 @@ void api_issue_jwts(struct api_call *c)
 
 void api_get_jwks(struct api_call *c)
 {
-    jwt_keys_write_public(jwt_signer_keys(c->api->jwt_signer), loop_wall_ms(c->server->loop),
+    jwt_keys_write_public(jwt_signer_keys(jwt_signer_of(c->server)), loop_wall_ms(c->server->loop),
                           api_begin(c));
     api_end(c, 200);
 }
 
 static int check_issuer(const struct api_call *c, struct err *err)
 {
-    return c->server->settings.service_jwt_issuer ? 0 : jwt_signer_check(c->api->jwt_signer, err);
+    return c->server->settings.service_jwt_issuer ? 0
+                                                  : jwt_signer_check(jwt_signer_of(c->server), err);
 }
 
 void api_get_jwt_keys(struct api_call *c)
 {
-    const struct jwt_keys *keys = jwt_signer_keys(c->api->jwt_signer);
+    const struct jwt_keys *keys = jwt_signer_keys(jwt_signer_of(c->server));
     const int64_t now_ms = loop_wall_ms(c->server->loop);
     struct json_writer *w = api_begin(c);
 
@@ -190,7 +192,7 @@ static void change_keys(struct api_call *c, const char *action, jwt_keys_change_
     p->c = (struct api_call){.api = c->api, .server = c->server, .r = c->r};
     role_audit(c->server, c->r, action, &c->arena, &audit);
     if (check_issuer(c, &err) == 0)
-        p->change = jwt_signer_change(c->api->jwt_signer, change, &audit, on_stored, p, &err);
+        p->change = jwt_signer_change(jwt_signer_of(c->server), change, &audit, on_stored, p, &err);
     if (!p->change) {
         reply_err(c->r, &err);
         pending_free(p);

@@ -7,9 +7,18 @@
 #include "mesh/format/json_writer.h"
 #include "proxy/rpc/request.h"
 
+/* How requests enter by the TLS port, as in serve_options. A module may replace a function when it
+ * opens, to take a request before the dispatcher does. */
+struct api_port {
+    void (*handle)(struct serve_request *r);
+    void (*body_limit)(const struct serve_request *r, size_t *max);
+    void (*on_http2)(const struct serve_request *who, struct io *io); /* NULL: nobody serves it */
+};
+
 /* The parts that requests are passed to; the owner of serve_options. server_parts.c fills it in. */
 struct api {
-    const struct api_route *routes;
+    struct api_route *routes; /* the core's and those of the modules */
+    struct api_port port;
     struct server_state *server;
     struct forwarding *forwarding;
     struct peer_query_route *peer_query_route;
@@ -19,19 +28,12 @@ struct api {
     struct plain_callers *plain_callers;
     struct member_callers *member_callers;
     struct questions *questions;
-    struct gossip_zones *gossip_zones;
     struct ejections *ejections;
-    struct envoys *envoys;
     struct renewal_queue *renewals;
     struct rotation *rotation;
-    struct jwt_signer *jwt_signer;
     struct daily_backup *daily_backup;
-    struct acme *acme;
-    struct traffic *traffic;
-    struct deploy_turns *deploy_turns;
-    struct operation *site_watches; /* the first of them (operation.h) */
+    struct operation *operation_watches; /* the first of them (operation.h) */
     struct unsafe_documents *unsafe_documents;
-    struct gate *gate;
     struct storage *storage;
     struct offload *backup;               /* NULL unless one is being made */
     struct serve_request *backup_request; /* NULL if its caller is gone */
@@ -58,6 +60,7 @@ struct api_route {
     const char *details;               /* sentences in Markdown; NULL: none */
     const char *const *query;          /* names of api_parameter.c, NULL-ended; NULL: none */
     const struct request_member *body; /* NULL: no members */
+    const char *body_name;             /* under which OpenAPI lists it too; may be NULL */
     bool takes_documents;              /* the body is documents instead */
     bool has_findings;                 /* its `warnings` are findings, not sentences */
     bool only_reads;                   /* it changes nothing, although it is not a GET */

@@ -2,7 +2,6 @@
 
 #include <string.h>
 
-#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/api/dispatch/forward.h"
 #include "cmd/server/api/dispatch/input_check.h"
 #include "cmd/server/api/dispatch/peer_query.h"
@@ -252,9 +251,4 @@ void api_body_limit(const struct serve_request *r, size_t *max)
         *max = LIMIT_API_BODY_BYTES;
     if (route && role_has_access(role, route->access))
         *max = MAX(*max, route->body_max);
-}
-
-void api_accept_http2(const struct serve_request *who, struct io *io)
-{
-    envoys_accept(((struct api *)who->owner)->envoys, who, io);
 }

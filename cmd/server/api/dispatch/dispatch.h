@@ -13,4 +13,3 @@ void api_dispatch(struct serve_request *r);
 /* For serve_options. */
 void api_handle(struct serve_request *r); /* barrier.c */
 void api_body_limit(const struct serve_request *r, size_t *max);
-void api_accept_http2(const struct serve_request *who, struct io *io);

@@ -555,7 +555,7 @@ void operation_start(struct operation *o, operation_fn *run)
 /* Return the link to the watch over the revision, or the last link. */
 static struct operation **find_watch(struct api *api, int64_t revision)
 {
-    struct operation **link = &api->site_watches;
+    struct operation **link = &api->operation_watches;
 
     while (*link && (*link)->revision != revision)
         link = &(*link)->next_watch;
@@ -589,7 +589,7 @@ void operation_start_watch(struct api_call *c, int64_t revision, const struct no
     struct operation *o;
     size_t count = 0;
 
-    for (o = c->api->site_watches; o; o = o->next_watch)
+    for (o = c->api->operation_watches; o; o = o->next_watch)
         count++;
     if (count >= OPERATION_WATCHES_MAX) {
         log_warn("revision %lld is not watched, because %zu others are", (long long)revision,
@@ -600,8 +600,8 @@ void operation_start_watch(struct api_call *c, int64_t revision, const struct no
     o->revision = revision;
     o->actor = actor_of(c, &o->arena);
     o->run = run;
-    o->next_watch = c->api->site_watches;
-    c->api->site_watches = o;
+    o->next_watch = c->api->operation_watches;
+    c->api->operation_watches = o;
     o->job = offload_start(o->loop, &(struct offload_job){STR("the watch"), o, work, unref}, 0,
                            on_watch_done, o);
 }
@@ -626,6 +626,6 @@ bool operation_end_watch(struct api_call *c, int64_t revision)
 
 void operation_end_watches(struct api *api)
 {
-    while (api->site_watches)
-        end_watch(&api->site_watches);
+    while (api->operation_watches)
+        end_watch(&api->operation_watches);
 }

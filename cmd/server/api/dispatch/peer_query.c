@@ -1,6 +1,5 @@
 #include "cmd/server/api/dispatch/peer_query.h"
 
-#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/api/call/api_call.h"
 #include "cmd/server/api/problems/listening.h"
 #include "cmd/server/api/problems/server_problems.h"
@@ -57,13 +56,13 @@ static void write_session(const struct session *x, unsigned topics, struct json_
 static void write_host(const struct api *api, struct str id, unsigned topics, struct json_writer *w)
 {
     const struct session *x = session_of(api->server, id);
-    const struct envoy *envoy = x ? NULL : envoy_of(api->envoys, id);
+    const struct host_hooks *hooks = &api->server->host_hooks;
 
-    if (!x && !envoy)
+    if (!x && !agentless_is_connected(api->server, id))
         return;
     json_object(w, NULL);
     json_str(w, "host", id);
-    json_flag(w, "envoy", envoy);
+    json_flag(w, "envoy", !x);
     if (x)
         write_session(x, topics, w);
     if (topics & PEER_QUERY_STATES) {
@@ -71,7 +70,7 @@ static void write_host(const struct api *api, struct str id, unsigned topics, st
         if (x)
             session_json(x, w);
         else
-            envoy_json(envoy, w);
+            hooks->describe(hooks->arg, id, w);
         json_end(w);
     }
     json_end(w);

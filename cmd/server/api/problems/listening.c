@@ -1,6 +1,5 @@
 #include "cmd/server/api/problems/listening.h"
 
-#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/elsewhere.h"
@@ -21,20 +20,20 @@ const struct node *listening_host_state(const struct api *api, const struct map 
 {
     const struct peer_query_host *there = elsewhere ? map_get(elsewhere, host_id) : NULL;
     const struct session *x = session_of(api->server, host_id);
-    const struct envoy *envoy = envoy_of(api->envoys, host_id);
+    const struct host_hooks *hooks = &api->server->host_hooks;
     struct node *state = NULL;
     struct err ignored; /* a state over the limit has no answer */
     struct buf text;
     struct json_writer w = json_writer(&text);
 
-    if (there || (!x && !envoy))
+    if (there || (!x && !agentless_is_connected(api->server, host_id)))
         return there ? there->state : NULL;
     buf_init(&text, LIMIT_APPLY_BYTES);
     json_object(&w, NULL);
     if (x)
         session_json(x, &w);
     else
-        envoy_json(envoy, &w);
+        hooks->describe(hooks->arg, host_id, &w);
     json_end(&w);
     if (json_read(arena_str(a, buf_str(&text)), a, &state, &ignored))
         state = NULL;

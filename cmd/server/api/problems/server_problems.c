@@ -2,10 +2,6 @@
 
 #include <sys/stat.h>
 
-#include "cmd/modules/acme/server/acme.h"
-#include "cmd/modules/gateway_api/server/document_status.h"
-#include "cmd/modules/providers/server/providers.h"
-#include "cmd/modules/sites/server/site_problems.h"
 #include "cmd/server/api/call/api_call.h"
 #include "cmd/server/api/problems/role_problems.h"
 #include "cmd/server/api/problems/route_problems.h"
@@ -16,6 +12,7 @@
 #include "cmd/server/session/hold.h"
 #include "cmd/server/session/removed_hosts.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/upkeep/daily_backup.h"
 #include "cmd/server/upkeep/expiries.h"
@@ -173,15 +170,12 @@ void server_problems(const struct api *api, const struct map *elsewhere, struct 
     peers_problems(api->server->peers, p);
     expiries_problems(api->server, p);
     daily_backup_problems(api->daily_backup, p);
-    acme_problems(api->acme, p);
-    providers_problems(api->server, p);
     check_own_certificate(api->server, p);
     check_releases(api->server, p);
     route_problems(publish_catalog(api->server->publish), p);
     role_problems(publish_catalog(api->server->publish), p);
     unsafe_documents_problems(api->unsafe_documents, p);
-    site_problems(api, elsewhere, p);
-    document_status_problems(api, elsewhere, p);
+    SERVER_MODULES_CALL(problems, api, elsewhere, p);
     presence_add_notes(api->server->presences, p);
     removed_hosts_add_note(api->server, p);
     note_shared_account(api->server, p);

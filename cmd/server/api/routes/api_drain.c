@@ -3,8 +3,6 @@
  * Also /v1/agent/drain/preview, for a drain that is begun on the host. */
 #include "cmd/cli/drain_checks.h"
 #include "cmd/cli/drain_warning.h"
-#include "cmd/modules/envoy/server/envoys.h"
-#include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/api/routes/drain_effects.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/peers/peers.h"
@@ -12,6 +10,7 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/receipt.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/catalog.h"
@@ -101,7 +100,7 @@ static int take_command(struct peer_request *r, struct arena *a, struct err *err
         return -1;
     h = registry_host(api->server->registry, node_text(command, "host"));
     x = h ? session_of(api->server, h->id) : NULL;
-    if (h && envoy_of(api->envoys, h->id))
+    if (h && agentless_is_connected(api->server, h->id))
         return err_set(err, ERR_CONFLICT, "this host has an Envoy, and only agents can be drained");
     if (!x)
         return err_set(err, ERR_CONFLICT, "the host is not connected: run weft drain there");
@@ -319,7 +318,7 @@ static struct node *find_effects(struct api_call *c, struct str host_id, struct 
 
     node_set(effects, STR("lastOfRoute"), drain_effects_on_routes(c, &choice));
     node_set(effects, STR("bypassed"), drain_effects_bypassed(c, &choice));
-    traffic_refresh(c->api->traffic); /* the commands ask again when the drain is done */
+    SERVER_MODULES_CALL(on_event, c->server, &(struct server_event){.type = SERVER_DRAIN_EXAMINED});
     return effects;
 }
 

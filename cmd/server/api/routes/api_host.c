@@ -1,12 +1,7 @@
 /* /v1/hosts: the hosts of the mesh, and operations on one. */
 #include "cmd/cli/host_verdict.h"
-#include "cmd/modules/envoy/server/envoy_warning.h"
-#include "cmd/modules/envoy/server/envoys.h"
-#include "cmd/modules/providers/server/providers.h"
-#include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/api_servers.h"
-#include "cmd/server/api/routes/bypass_warning.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/api/routes/taken_ports.h"
 #include "cmd/server/auth/read_access.h"
@@ -16,9 +11,11 @@
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
+#include "cmd/server/publish/publish.h"
 #include "cmd/server/publish/registration.h"
 #include "cmd/server/session/hold.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
@@ -147,34 +144,34 @@ static void write_facts(struct api_call *c, struct json_writer *w, const struct 
 {
     const struct server_state *s = c->server;
     const struct session *x = session_of(s, h->id);
-    const struct envoy *envoy = envoy_of(c->api->envoys, h->id);
+    const bool agentless = agentless_is_connected(s, h->id);
     const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
 
     api_write_stored_host(s, w, h);
     taken_ports_write(c, h, w);
-    traffic_write_not_listening(c->api->traffic, h, w);
-    json_bool(w, "connected", x || envoy || there);
+    SERVER_MODULES_CALL(describe_host, s, h, w);
+    json_bool(w, "connected", x || agentless || there);
     json_flag(w, "unknown",
-              h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&
+              h->state == REGISTRY_ACTIVE && !x && !agentless && !there &&
                   peer_query_is_partial(c->peer_query));
     json_flag(w, "retired",
-              h->state == REGISTRY_ACTIVE && h->remove_after_ms > 0 && !x && !envoy && !there &&
+              h->state == REGISTRY_ACTIVE && h->remove_after_ms > 0 && !x && !agentless && !there &&
                   presence_has_stopped(s->presences, h->id));
     json_flag(w, "shutDown",
-              h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&
+              h->state == REGISTRY_ACTIVE && !x && !agentless && !there &&
                   presence_is_shut_down(s->presences, h->id) && is_dispensable(s, h));
     json_flag(w, "awaited",
               h->state == REGISTRY_ACTIVE && !there && presence_is_awaited(s->presences, h->id));
     if (there)
         write_server(c, h, peers_find(s->peers, there->server_id), !there->is_envoy, w);
-    else if (x || envoy)
+    else if (x || agentless)
         write_server(c, h, peers_at(s->peers, 0), x != NULL, w);
     if (there)
         write_state_elsewhere(there, w);
     else if (x)
         session_json(x, w);
-    else if (envoy)
-        envoy_json(envoy, w);
+    else if (agentless)
+        s->host_hooks.describe(s->host_hooks.arg, h->id, w);
     else
         json_time(w, "lastSeen",
                   loop_wall_ms(s->loop) - MAX(presence_away_ms(s->presences, h->id), 0));
@@ -192,6 +189,15 @@ static bool is_only_unhealthy(const struct node *host)
     return codes && codes->first;
 }
 
+static bool may_restart(const struct server_state *s, const struct registry_host *h)
+{
+    for (const struct server_module *const *m = server_modules; *m; m++) {
+        if ((*m)->may_restart && (*m)->may_restart(s, h))
+            return true;
+    }
+    return false;
+}
+
 /* The facts come from a session, an Envoy or another server, and have a common form only in the
  * response, so the verdict reads them back from there. */
 static void write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
@@ -205,7 +211,7 @@ static void write_host(struct api_call *c, struct json_writer *w, const struct r
     arena_init(&a);
     if (json_read(arena_printf(&a, "{%.*s}", STR_ARG(str_sub(buf_str(w->out), start, w->out->n))),
                   &a, &host, &err) == 0) {
-        if (is_only_unhealthy(host) && traffic_may_restart(c->api->traffic, h)) {
+        if (is_only_unhealthy(host) && may_restart(c->server, h)) {
             json_bool(w, "restarting", true);
             node_set(host, STR("restarting"), node_bool(&a, true));
         }
@@ -333,7 +339,7 @@ static struct str way_back(struct api_call *c, struct str host_id, struct str to
     if (ledger_find_unnamed_machine(s->store, host_id, &c->arena, &provider, &err))
         return arena_printf(&c->arena, "whether a provider admits it again is unknown: %s",
                             err.text);
-    if (provider.n > 0 && providers_find(s, provider))
+    if (provider.n > 0 && publish_find_global(s->publish, KIND_IDENTITY_PROVIDER, provider))
         return arena_printf(
             &c->arena,
             "the machine can join again with a new key, because its rule of the "
@@ -366,6 +372,12 @@ static int check_own_tls(const struct api_call *c, struct str id, const char *do
     return 0;
 }
 
+static void warn_of_proxies(struct api_call *c, struct str removed)
+{
+    if (c->server->host_hooks.warn)
+        c->server->host_hooks.warn(c, removed);
+}
+
 void api_eject_host(struct api_call *c)
 {
     const struct registry_host *h = lookup_host(c);
@@ -391,7 +403,7 @@ void api_eject_host(struct api_call *c)
     json_uint(&c->writer, "away", count_away(c->server));
     api_write_unserved(c, STR_NONE, last);
     json_str_if(&c->writer, "warning", way);
-    json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
+    warn_of_proxies(c, STR_NONE);
     api_end(c, 200);
 }
 
@@ -437,13 +449,32 @@ static int remove_host(struct api_call *c, struct err *err)
     return registry_host_delete(c->server->registry, arena_str(&c->arena, h->id), &audit, err);
 }
 
+/* Return a sentence if calls to this host's address are routed, which ends with its removal. */
+static struct str routed_address_warning(struct api_call *c, const struct registry_host *h)
+{
+    const struct catalog *all = publish_catalog(c->server->publish);
+
+    for (size_t i = 0; i < all->service_count; i++) {
+        const struct service *s = all->services[i];
+
+        for (size_t k = 0; s->routes_by_address && k < s->workload_count; k++) {
+            if (str_eq(s->workloads[k]->host_id, h->id))
+                return arena_printf(&c->arena,
+                                    "calls to %.*s are no longer routed to other instances of "
+                                    "%.*s; change the callers that dial this address",
+                                    STR_ARG(h->address), STR_ARG(s->name));
+        }
+    }
+    return STR_NONE;
+}
+
 void api_remove_host(struct api_call *c)
 {
     const struct registry_host *h = lookup_host(c);
     const struct node *last = api_find_last_instances(c, h ? h->id : STR_NONE);
     const struct str member =
         h && h->state == REGISTRY_ACTIVE ? arena_str(&c->arena, h->name) : STR_NONE;
-    const struct str dialled = member.n > 0 ? bypass_warning_of_removal(c, h) : STR_NONE;
+    const struct str dialled = member.n > 0 ? routed_address_warning(c, h) : STR_NONE;
     struct err err;
 
     if (remove_host(c, &err)) {
@@ -454,7 +485,7 @@ void api_remove_host(struct api_call *c)
     api_write_unserved(c, STR_NONE, last);
     json_str_if(&c->writer, "addressWarning", dialled);
     if (member.n > 0)
-        json_str_if(&c->writer, "envoyWarning", envoy_warning_of_removal(c, member, &c->arena));
+        warn_of_proxies(c, member);
     api_end(c, 200);
 }
 
@@ -600,15 +631,15 @@ static bool are_named(const struct registry_grant *grants, size_t count)
 static int check_revoked(struct api_call *c, const struct registry_host *h,
                          const struct registry_grant *grants, size_t count, struct err *err)
 {
-    struct str who;
+    struct str who = STR_NONE;
 
     if (are_named(grants, count) || !ejections_may_lack_certificates(c->api->ejections, h))
         return 0;
     if (!registry_allow_list_is_whole(c->server->registry, h, grants, count))
         who = STR("because of the number of its grants and names, every service");
-    else if ((who = envoy_warning_name_hosts(c, &c->arena)).n > 0)
-        who = arena_printf(&c->arena, "Envoy on %.*s", STR_ARG(who));
-    else
+    else if (c->server->host_hooks.name_proxies)
+        who = c->server->host_hooks.name_proxies(c, &c->arena);
+    if (who.n == 0)
         return 0;
     return err_set(err, ERR_CONFLICT,
                    "the grant is revoked, but the host may have taken names that the server has "
@@ -675,7 +706,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     api_write_host(c, api_begin(c), h);
     if (has_revoked) {
         api_write_unserved(c, id, last);
-        json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
+        warn_of_proxies(c, STR_NONE);
     }
     api_end(c, 200);
 }

@@ -1,6 +1,5 @@
 /* Responses that list hosts, services or certificates: each one that existed at the start, in its
  * state when its slice is written. */
-#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/api/call/api_page.h"
 #include "cmd/server/api/dispatch/api_slices.h"
 #include "cmd/server/api/dispatch/peer_query.h"
@@ -36,7 +35,7 @@ static void write_host(struct api_slices *l, size_t i)
     json_end(&l->call.writer);
     hosts->totals.hosts++;
     hosts->totals.away += h->state == REGISTRY_ACTIVE && !session_of(s, h->id) &&
-                          !envoy_of(l->call.api->envoys, h->id) &&
+                          !agentless_is_connected(s, h->id) &&
                           !peer_query_host(l->call.peer_query, h->id);
 }
 

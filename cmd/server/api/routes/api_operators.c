@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "cmd/modules/providers/server/login.h"
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/created.h"
 #include "cmd/server/hosts/enrol.h"
@@ -364,8 +363,6 @@ void api_revoke_operator(struct api_call *c)
 {
     struct err err;
 
-    if (c->param_count > 1) /* the name of a login */
-        c->params[0] = login_name(c->params[0], c->params[1], &c->arena);
     if (revoke_named(c, api_switch(c, "withCreated"), &err))
         reply_err(c->r, &err);
     else

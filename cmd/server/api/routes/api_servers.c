@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "cmd/modules/envoy/server/envoys.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
@@ -77,8 +76,7 @@ void api_write_servers(const struct api_call *c, struct json_writer *w)
             json_cstr(w, "detail", why_silent(x));
         else
             json_uint(w, "sessions",
-                      x->is_self ? sessions_count(s) + envoys_count(c->api->envoys)
-                                 : x->status.sessions);
+                      x->is_self ? sessions_count(s) + agentless_count(s) : x->status.sessions);
         json_end(w);
     }
 }
@@ -119,7 +117,7 @@ size_t hosts_with_one_server(const struct api *api)
     size_t count = 0;
 
     for (size_t i = 0; peers_count(s->peers) > 1 && (h = registry_host_each(s->registry, &i));) {
-        count += envoy_of(api->envoys, h->id) &&
+        count += agentless_is_connected(s, h->id) &&
                  host_has_one_server(api, h, peers_at(s->peers, 0)->id, session_of(s, h->id));
     }
     return count;
@@ -216,7 +214,7 @@ static bool is_stranded(const struct api_call *c, const struct registry_host *h,
     const struct session *x = session_of(s, h->id);
     struct str at = there ? there->server_id : leaving;
 
-    if (!there && (x || envoy_of(c->api->envoys, h->id)))
+    if (!there && (x || agentless_is_connected(s, h->id)))
         at = peers_at(s->peers, 0)->id;
     return h->state == REGISTRY_ACTIVE && str_eq(at, leaving) &&
            host_has_one_server(c->api, h, leaving, there ? !there->is_envoy : x != NULL);
@@ -237,7 +235,8 @@ static bool misses_self(const struct api_call *c, const struct registry_host *h)
 {
     const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
 
-    if (there ? !there->is_envoy : session_of(c->server, h->id) || envoy_of(c->api->envoys, h->id))
+    if (there ? !there->is_envoy
+              : session_of(c->server, h->id) || agentless_is_connected(c->server, h->id))
         return false;
     return h->state == REGISTRY_ACTIVE && !joined_with_self(c->server->peers, h);
 }

@@ -1,6 +1,4 @@
 /* GET /v1/status: the server and its hosts, as `weft status` shows them. */
-#include "cmd/modules/envoy/server/envoys.h"
-#include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/problems/server_problems.h"
 #include "cmd/server/api/routes/api_servers.h"
@@ -8,6 +6,7 @@
 #include "cmd/server/hosts/ejections.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/upkeep/daily_backup.h"
 #include "mesh/base/limits.h"
@@ -53,8 +52,7 @@ static struct json_writer *begin_status(struct api_call *c)
     json_uint(w, "services", publish_catalog(s->publish)->service_count);
     json_uint(w, "objects", revision_head(s->revisions)->objects.count);
     json_uint(w, "connected",
-              sessions_count(s) + envoys_count(c->api->envoys) +
-                  peer_query_host_count(c->peer_query));
+              sessions_count(s) + agentless_count(s) + peer_query_host_count(c->peer_query));
     json_time(w, "certificateNotAfter", creds_not_after_ms(s->creds));
     daily_backup_write_status(c->api->daily_backup, w);
     if (store_is_shared(s->store)) {
@@ -73,7 +71,7 @@ static void end_status(const struct api_call *c, const struct host_totals *total
     json_uint(w, "hostsAway", totals->away);
     write_problems(c, w);
     json_cstr(w, "compatibilityLevel", LEVEL_NAME);
-    traffic_write_status(c->api->traffic, w);
+    SERVER_MODULES_CALL(status, c->server, w);
 }
 
 void api_status(struct api_call *c)

@@ -1,7 +1,5 @@
 #include "cmd/server/api/routes/control_metrics.h"
 
-#include "cmd/modules/envoy/server/envoys.h"
-#include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/problems/server_problems.h"
 #include "cmd/server/api/routes/api_servers.h"
@@ -11,6 +9,7 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/upkeep/daily_backup.h"
 #include "cmd/server/upkeep/expiries.h"
@@ -143,7 +142,7 @@ static void print(const struct api *api, struct buf *out)
         {"istiod_uptime_seconds", "", "gauge", "Time since the server started.",
          (loop_now_ms(s->loop) - s->stats.started_ms) / 1000},
         {"pilot_xds", "{version=\"" WEFT_VERSION "\"}", "gauge", "Connected agents and Envoys.",
-         (long long)sessions_count(s) + (long long)envoys_count(api->envoys)},
+         (long long)sessions_count(s) + (long long)agentless_count(s)},
         {"pilot_xds_pushes", "{type=\"weft\"}", "counter", "Configurations that were sent.",
          (long long)s->stats.pushes},
         {"pilot_total_xds_rejects", "{type=\"weft\"}", "counter",
@@ -195,7 +194,7 @@ static void print(const struct api *api, struct buf *out)
     print_problems(api, out);
     expiries_metric(s, out);
     daily_backup_metrics(api->daily_backup, out);
-    traffic_metrics(api->traffic, out);
+    SERVER_MODULES_CALL(metrics, s, out);
     storage_metrics(api->storage, out);
     print_events(t, out);
     print_timing(out, "pilot_xds_push_time",

@@ -1,9 +1,8 @@
 #include "cmd/server/api/routes/drain_effects.h"
 
-#include "cmd/modules/traffic/server/bypass.h"
-#include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/document/derivation.h"
+#include "cmd/server/state/module.h"
 
 struct route_needs drain_effects_needs(struct api_call *c, const struct instance_choice *choice)
 {
@@ -46,18 +45,20 @@ static const struct workload *find_chosen(const struct service *s,
 struct node *drain_effects_bypassed(struct api_call *c, const struct instance_choice *choice)
 {
     const struct catalog *all = publish_catalog(c->server->publish);
-    const struct history *history = traffic_history(c->api->traffic);
     struct arena *a = &c->arena;
     struct node *list = node_new(a, NODE_LIST);
 
     for (size_t i = 0; i < all->service_count; i++) {
         const struct service *s = all->services[i];
         const struct workload *w = find_chosen(s, choice);
-        const struct str text =
-            w ? bypass_describe(s, bypass_find(c->server, history, s, w->host, a), a) : STR_NONE;
 
-        if (text.n > 0)
-            node_append(list, node_string(a, text));
+        for (const struct server_module *const *m = server_modules; w && *m; m++) {
+            const struct str text =
+                (*m)->warn_of_drain ? (*m)->warn_of_drain(c->server, s, w->host, a) : STR_NONE;
+
+            if (text.n > 0)
+                node_append(list, node_string(a, text));
+        }
     }
     return list;
 }

@@ -10,5 +10,5 @@ struct route_needs drain_effects_needs(struct api_call *c, const struct instance
 
 /* These two return a list of sentences. */
 struct node *drain_effects_on_routes(struct api_call *c, const struct instance_choice *choice);
-/* It has the callers as of the last round of counts; see traffic_refresh(). */
+/* It has the callers that the modules know of now; see SERVER_DRAIN_EXAMINED. */
 struct node *drain_effects_bypassed(struct api_call *c, const struct instance_choice *choice);

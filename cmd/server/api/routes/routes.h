@@ -4,18 +4,6 @@
 
 #include "cmd/server/api/call/api_call.h"
 
-/* api_console.c */
-void api_handle_with_console(struct serve_request *r); /* these two are for the TLS port */
-void api_body_limit_with_console(const struct serve_request *r, size_t *max);
-void api_create_link(struct api_call *c);
-void api_note_login(struct api_call *c);
-void api_audit_sign_in(void *api, struct serve_request *r,
-                       const struct str *credential); /* gate.h */
-
-/* api_deploy.c */
-void api_deploy(struct api_call *c);
-extern const struct request_member api_deploy_body[];
-
 /* api_tokens.c */
 void api_create_token(struct api_call *c);
 void api_list_tokens(struct api_call *c);
@@ -29,20 +17,6 @@ void api_revoke_operator(struct api_call *c);
 void api_whoami(struct api_call *c);
 extern const struct request_member api_operator_body[];
 extern const char *const api_revoke_operator_query[];
-
-/* api_login.c */
-/* Limit (Servers): Size of a login, whose two tokens may each list many groups.
- * If exceeded: 413. */
-#define LOGIN_BODY_BYTES (136u << 10)
-void api_list_logins(struct api_call *c);
-void api_log_in(struct api_call *c);
-void api_log_out(struct api_call *c);
-extern const struct request_member api_login_body[];
-
-/* api_providers.c */
-void api_get_address(struct api_call *c);
-void api_check_provider(struct api_call *c);
-extern const struct request_member api_check_provider_body[];
 
 /* api_storage.c */
 void api_move_storage(struct api_call *c);
@@ -134,19 +108,6 @@ void api_list_certificates(struct api_call *c);
 extern const char *const api_page_query[]; /* see api_page.h */
 extern const char *const api_services_query[];
 
-/* api_sites.c */
-void api_list_sites(struct api_call *c);
-void api_list_credential_status(struct api_call *c);
-void api_order_certificate(struct api_call *c);
-extern const char *const api_sites_query[], *const api_credential_status_query[],
-                                                *const api_order_query[];
-/* Return the item of /v1/sites with this label, in the arena of the call; or NULL. */
-const struct node *api_describe_site(struct api_call *c, struct str label);
-
-/* api_export.c */
-void api_export_istio(struct api_call *c);
-extern const char *const api_export_query[];
-
 /* api_authority.c */
 void api_get_authority(struct api_call *c);
 void api_rotate_authority(struct api_call *c);
@@ -159,28 +120,12 @@ void api_unshare_root_key(struct api_call *c);
 extern const struct request_member api_rotate_body[], api_advance_body[], api_online_body[],
     api_offline_body[];
 
-/* api_jwts.c */
-void api_issue_jwts(struct api_call *c);
-void api_get_jwks(struct api_call *c);
-void api_get_jwt_keys(struct api_call *c);
-void api_add_jwt_key(struct api_call *c);
-void api_use_jwt_key(struct api_call *c);
-void api_drop_jwt_keys(struct api_call *c);
-extern const struct request_member api_jwts_body[];
-
 /* revocations.c */
 void api_get_revocations(struct api_call *c);
 
 /* api_agree.c */
 void api_agree(struct api_call *c);
 extern const char *const api_agree_query[];
-
-/* api_gossip.c */
-void api_list_gossip(struct api_call *c);
-void api_enable_gossip(struct api_call *c);
-void api_disable_gossip(struct api_call *c);
-void api_rotate_gossip(struct api_call *c);
-extern const struct request_member api_zone_body[];
 
 /* api_audit.c */
 void api_list_audit(struct api_call *c);
@@ -197,20 +142,6 @@ extern const char *const api_remove_server_query[];
 /* api_status.c */
 void api_status(struct api_call *c);
 
-/* api_xds.c */
-void api_discovery(struct api_call *c);
-void api_export_xds(struct api_call *c);
-
 /* api_explain.c */
 void api_explain(struct api_call *c);
 extern const struct request_member api_explain_body[];
-
-/* api_traffic.c */
-void api_traffic(struct api_call *c);
-void api_traffic_counts(struct api_call *c);
-void api_traffic_findings(struct api_call *c);
-extern const char *const api_traffic_query[], *const api_counts_query[],
-                                                  *const api_findings_query[];
-void api_requests(struct api_call *c);
-extern const struct request_member api_requests_body[];
-void api_list_callers(struct api_call *c);

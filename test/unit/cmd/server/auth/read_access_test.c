@@ -85,7 +85,7 @@ static size_t count_mentions(struct server_world *m, struct sender who, const ch
     };
     size_t count = text_has(read_watch(m, who), word);
 
-    for (const struct api_route *route = api_routes; route->method; route++) {
+    for (const struct api_route *route = m->parts.api.routes; route->method; route++) {
         struct response r;
 
         if (strcmp(route->method, "GET") != 0 || route->run == api_watch)

@@ -209,7 +209,7 @@ static void restart(struct server_world *m)
 
     server_pass(m, 1000);
     ejections_free(api->ejections);
-    WORLD_OK(&m->w, !(api->ejections = ejections_new(&m->state, api->gossip_zones, &m->w.err)));
+    WORLD_OK(&m->w, !(api->ejections = ejections_new(&m->state, &m->w.err)));
 }
 
 static struct str many_names(struct server_world *m, unsigned first, unsigned count)

@@ -234,8 +234,7 @@ static void mock_close(struct mock *k)
 
 static void restart(struct mock *k)
 {
-    acme_free(k->m.parts.api.acme);
-    k->m.parts.api.acme = acme_new(&k->m.state, &k->m.w.err);
+    server_reopen_module(&k->m, acme_of_server(&k->m.state));
     publish_soon(k->m.state.publish);
     server_pass(&k->m, QUIET_MS);
 }
@@ -282,7 +281,7 @@ static bool has_problem(struct mock *k, const char *text)
     struct problems p = {0};
     bool found;
 
-    acme_problems(k->m.parts.api.acme, &p);
+    acme_problems(acme_of_server(&k->m.state), &p);
     found = p.problems.count > 0 && text_has(p.problems.items[0], text);
     problems_done(&p);
     return found;
@@ -765,8 +764,8 @@ TEST(an_attempt_that_began_before_the_request_for_an_order_is_followed_by_anothe
     want(&k, "a.test");
     loop_advance(k.m.state.loop, pause_after(&k, 1) + 1000);
     credential = validate_index_find(publish_index(k.m.state.publish), &shop);
-    RUN_UNTIL(&k.m, acme_status(k.m.parts.api.acme, credential).is_ordering);
-    acme_order_now(k.m.parts.api.acme, credential);
+    RUN_UNTIL(&k.m, acme_status(acme_of_server(&k.m.state), credential).is_ordering);
+    acme_order_now(acme_of_server(&k.m.state), credential);
     RUN_UNTIL(&k.m, k.orders == 3); /* while the clock stands still */
     mock_close(&k);
 }

@@ -14,13 +14,12 @@
 
 static const struct jwt_keys *keys_of(struct server_world *m)
 {
-    return jwt_signer_keys(m->parts.api.jwt_signer);
+    return jwt_signer_keys(jwt_signer_of(&m->state));
 }
 
 static void restart_signer(struct server_world *m)
 {
-    jwt_signer_free(m->parts.api.jwt_signer);
-    WORLD_OK(&m->w, !(m->parts.api.jwt_signer = jwt_signer_new(&m->state, &m->w.err)));
+    server_reopen_module(m, jwt_signer_of(&m->state));
 }
 
 /* Start a server with an issuer, and return a host that may offer orders. */

@@ -112,7 +112,7 @@ static void check_routes(struct server_world *m, const char *label, struct sende
                          enum role role, int64_t refusal)
 {
     for (int is_last = 0; is_last <= 1; is_last++) {
-        for (const struct api_route *route = api_routes; route->method; route++) {
+        for (const struct api_route *route = m->parts.api.routes; route->method; route++) {
             if ((route->run == api_leave) == is_last)
                 check_route(m, label, who, role, refusal, route);
         }

@@ -1,4 +1,4 @@
-#include "cmd/server/api/routes/bypass_warning.h"
+#include "cmd/modules/traffic/server/bypass_warning.h"
 
 #include "cmd/modules/traffic/server/bypass.h"
 #include "cmd/modules/traffic/server/history/history.h"
@@ -143,7 +143,7 @@ static void warn_of_monitors(const struct api_call *c, struct change *x,
 
 void bypass_warning_add(const struct api_call *c, struct change *x, const struct change_result *r)
 {
-    const struct history *h = traffic_history(c->api->traffic);
+    const struct history *h = traffic_history(traffic_of(c->server));
     const struct map_entry *e;
     struct map routed = {0};
     size_t count = 0;
@@ -170,22 +170,4 @@ void bypass_warning_add(const struct api_call *c, struct change *x, const struct
         }
     }
     map_done(&routed);
-}
-
-struct str bypass_warning_of_removal(struct api_call *c, const struct registry_host *h)
-{
-    const struct catalog *all = publish_catalog(c->server->publish);
-
-    for (size_t i = 0; i < all->service_count; i++) {
-        const struct service *s = all->services[i];
-
-        for (size_t k = 0; s->routes_by_address && k < s->workload_count; k++) {
-            if (str_eq(s->workloads[k]->host_id, h->id))
-                return arena_printf(&c->arena,
-                                    "calls to %.*s are no longer routed to other instances of "
-                                    "%.*s; change the callers that dial this address",
-                                    STR_ARG(h->address), STR_ARG(s->name));
-        }
-    }
-    return STR_NONE;
 }

@@ -1,0 +1,20 @@
+/* The routes for sites and their certificates. */
+#pragma once
+
+#include "cmd/server/api/call/api_call.h"
+
+/* api_sites.c */
+void api_list_sites(struct api_call *c);
+void api_list_credential_status(struct api_call *c);
+void api_order_certificate(struct api_call *c);
+extern const char *const api_sites_query[], *const api_credential_status_query[],
+                                                *const api_order_query[];
+/* Return the item of /v1/sites with this label, in the arena of the call; or NULL. */
+const struct node *api_describe_site(struct api_call *c, struct str label);
+
+/* api_site.c */
+void api_get_site(struct api_call *c);
+void api_put_site(struct api_call *c);
+void api_delete_site(struct api_call *c);
+extern const struct request_member api_site_body[];
+extern const char *const api_site_query[];
