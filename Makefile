@@ -145,7 +145,7 @@ $(EMBEDDING): $(INSTALLED)
 $(EMBEDDING): CFLAGS_ALL += -DINSTALLED_SUM=$(firstword $(shell cat $(INSTALLED) | cksum))
 # A text in its object file.
 $(O)/cmd/modules/extensions/wasm/wasm_engine.o: $(wildcard cmd/modules/extensions/wasm/*.js)
-SHAPES := cmd/cli/shapes.yaml cmd/server/api/shapes.yaml cmd/agent/local/shapes.yaml
+SHAPES := cmd/common/shapes.yaml cmd/server/api/shapes.yaml cmd/agent/local/shapes.yaml
 $(O)/cmd/server/api/openapi.o $(O)/cmd/agent/local/admin.o: $(SHAPES)
 $(O)/cmd/server/api/openapi.o $(O)/cmd/agent/local/admin.o: CFLAGS_ALL += -DSHAPES_SUM=$(firstword \
     $(shell cat $(SHAPES) | cksum))

@@ -1,20 +1,18 @@
 /* The tables of all programs as one list, and the commands about the command line itself. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "cmd/cli/command.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/commands.h"
-#include "cmd/modules/deploy/cli/deploy.h"
 #include "cmd/host/services/drain.h"
 #include "cmd/host/install/installation.h"
 #include "cmd/reference_pages.h"
 #include "cmd/server/offline/passphrase.h"
+#include "mesh/base/arena.h"
 #include "mesh/base/version.h"
 #include "pki/library.h"
-#include "cmd/modules/extensions/wasm/wasm_host.h"
 
 static const char *const exit_codes[] = {
     [EXIT_DONE] = "done",
@@ -67,15 +65,6 @@ static int exit_codes_run(const struct args *a)
     return EXIT_DONE;
 }
 
-/* Started by weft-wasm.service with a socket that listens, or by an agent, with the end of another beside it. */
-static int wasm_host_command(const struct args *a)
-{
-    bool is_unit = getenv("LISTEN_FDS") != NULL;
-
-    (void)a; /* takes none */
-    return wasm_host_run(is_unit ? 3 : STDIN_FILENO, is_unit ? -1 : STDOUT_FILENO);
-}
-
 static const struct flag flags[] = {JSON_FLAG};
 
 #define INSTALL_FLAGS                                                                              \
@@ -108,20 +97,58 @@ static const struct command own_commands[] = {
      1, manual_run},
     {"complete", "-- WORD...", "", NULL, NULL, 0, 0, ARGS_MAX, complete_run},
     {"reference", "DIR", "", NULL, NULL, 0, 1, 1, reference_pages_run},
-    {WASM_HOST_COMMAND, "", "", NULL, NULL, 0, 0, 0, wasm_host_command},
 };
 
-const struct command *command_at(size_t i)
+/* All commands, with what modules add. The first call of command_at() makes the list. */
+static struct {
+    struct arena arena;
+    struct entry {
+        struct command command;
+        const char *group;
+    } *entries;
+    size_t count;
+} all;
+
+static void add_flags(struct command *c, const struct command_addition *x)
+{
+    struct flag *joined = ARENA_ARRAY(&all.arena, c->flag_count + x->flag_count, struct flag);
+    size_t count = 0;
+
+    for (size_t i = 0; i < c->flag_count; i++) {
+        joined[count++] = c->flags[i];
+        for (size_t k = 0; k < x->flag_count && strcmp(c->flags[i].name, x->follows) == 0; k++)
+            joined[count++] = x->flags[k];
+    }
+    c->flags = joined;
+    c->flag_count = count;
+}
+
+/* Add the rows, each with the commands of the modules that follow it. */
+static void add_commands(const struct command *rows, size_t count, const char *group)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct entry *e = &all.entries[all.count++];
+
+        *e = (struct entry){rows[i], group};
+        for (const struct cli_module *const *m = cli_modules; *m; m++) {
+            for (const struct command_addition *x = (*m)->additions; x && x->command; x++) {
+                if (strcmp(x->command, rows[i].name) == 0)
+                    add_flags(&e->command, x);
+            }
+            if ((*m)->commands && strcmp((*m)->follows, rows[i].name) == 0)
+                add_commands((*m)->commands, (*m)->command_count, (*m)->group);
+        }
+    }
+}
+
+static void list_commands(void)
 {
     const struct {
         const struct command *rows;
         size_t count;
     } tables[] = {{server_commands, server_command_count},
                   {agent_commands, agent_command_count},
-                  {envoy_commands, envoy_command_count},
-                  {&export_istio_command, 1},
                   {change_commands, change_command_count},
-                  {&publish_command, 1},
                   {&allow_command, 1},
                   {&agree_command, 1},
                   {history_commands, history_command_count},
@@ -130,30 +157,52 @@ const struct command *command_at(size_t i)
                   {host_commands, host_command_count},
                   {operator_commands, operator_command_count},
                   {login_commands, login_command_count},
-                  {provider_commands, provider_command_count},
-                  {gossip_commands, gossip_command_count},
-                  {&consul_check_command, 1},
                   {ca_commands, ca_command_count},
-                  {&ca_jwks_command, 1},
                   {&passphrase_command, 1},
                   {service_commands, service_command_count},
-                  {&deploy_command, 1},
                   {drain_commands, COUNT(drain_commands)},
-                  {&explain_command, 1},  {&failures_command, 1},  {&tap_command, 1},  {&top_command, 1},
+                  {&explain_command, 1},  {&failures_command, 1},  {&tap_command, 1},
                   {&policy_suggest_command, 1},
                   {&analyze_command, 1},
-                  {&console_command, 1},
                   {&report_command, 1},
                   {&upgrade_check_command, 1},
                   {&schema_command, 1},
                   {own_commands, COUNT(own_commands)}};
+    size_t count = 0;
 
-    for (size_t t = 0; t < COUNT(tables); t++) {
-        if (i < tables[t].count)
-            return &tables[t].rows[i];
-        i -= tables[t].count;
+    for (size_t t = 0; t < COUNT(tables); t++)
+        count += tables[t].count;
+    for (const struct cli_module *const *m = cli_modules; *m; m++)
+        count += (*m)->command_count;
+    arena_init(&all.arena);
+    all.entries = ARENA_ARRAY(&all.arena, count, struct entry);
+    for (size_t t = 0; t < COUNT(tables); t++)
+        add_commands(tables[t].rows, tables[t].count, NULL);
+}
+
+const struct command *command_at(size_t i)
+{
+    if (!all.entries)
+        list_commands();
+    return i < all.count ? &all.entries[i].command : NULL;
+}
+
+struct str command_group(const struct command *c)
+{
+    return str_from(CONTAINER((uintptr_t)c, struct entry, command)->group);
+}
+
+int command_run(const struct args *a)
+{
+    int code = -1;
+
+    for (const struct cli_module *const *m = cli_modules; *m; m++) {
+        for (const struct command_addition *x = (*m)->additions; x && x->command; x++) {
+            if (code < 0 && x->run && strcmp(x->command, a->command->name) == 0)
+                code = x->run(a);
+        }
     }
-    return NULL;
+    return code < 0 ? a->command->run(a) : code;
 }
 
 bool command_is_hidden(const struct command *c)
@@ -163,7 +212,7 @@ bool command_is_hidden(const struct command *c)
 
 bool command_is_for_units(const struct command *c)
 {
-    static const char *const names[] = {"agent containers", "agent guard", "agent hand-over",
+    static const char *const names[] = {"agent guard", "agent hand-over",
                                         "agent resolved",   "agent setup", "server etcd",
                                         "agent chown", "server chown"};
 
@@ -171,7 +220,7 @@ bool command_is_for_units(const struct command *c)
         if (strcmp(c->name, names[i]) == 0)
             return true;
     }
-    return false;
+    return str_eq(command_group(c), STR("units"));
 }
 
 bool command_is_listed(const struct command *c)

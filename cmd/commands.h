@@ -9,8 +9,6 @@ extern const struct command server_commands[];
 extern const size_t server_command_count;
 extern const struct command agent_commands[];
 extern const size_t agent_command_count;
-extern const struct command envoy_commands[];
-extern const size_t envoy_command_count;
 extern const struct command change_commands[];
 extern const size_t change_command_count;
 extern const struct command history_commands[];
@@ -19,29 +17,27 @@ extern const struct command ctl_commands[];
 extern const size_t ctl_command_count;
 extern const struct command ca_commands[];
 extern const size_t ca_command_count;
-extern const struct command ca_jwks_command;
 extern const struct command login_commands[];
 extern const size_t login_command_count;
-extern const struct command provider_commands[];
-extern const size_t provider_command_count;
 extern const struct command operator_commands[];
 extern const size_t operator_command_count;
 extern const struct command host_commands[];
 extern const size_t host_command_count;
-extern const struct command consul_check_command;
-extern const struct command gossip_commands[];
-extern const size_t gossip_command_count;
 extern const struct command service_commands[];
 extern const size_t service_command_count;
 extern const struct command explain_command, schema_command, failures_command,
-    policy_suggest_command, doctor_command, status_command, tap_command, top_command;
-extern const struct command analyze_command, console_command, export_istio_command, report_command;
+    policy_suggest_command, doctor_command, status_command, tap_command;
+extern const struct command analyze_command, report_command;
 extern const struct command agree_command;
-extern const struct command publish_command, allow_command, upgrade_check_command;
+extern const struct command allow_command, upgrade_check_command;
 
-/* commands.c: all of them, in the order of help. */
-const struct command *command_at(size_t i);      /* NULL past the end */
-bool command_is_hidden(const struct command *c); /* for programs, not for people */
+/* commands.c: all of them and those of the modules, in the order of help. */
+const struct command *command_at(size_t i); /* NULL past the end */
+/* Run the command of the arguments, after what modules add to it. Returns an exit code. */
+int command_run(const struct args *a);
+/* The following take a result of command_at(). */
+struct str command_group(const struct command *c); /* of a module's command; otherwise empty */
+bool command_is_hidden(const struct command *c);   /* for programs, not for people */
 /* Only systemd units run it. It has a manual page, but help and completion do not list it. */
 bool command_is_for_units(const struct command *c);
 bool command_is_listed(const struct command *c); /* neither hidden nor for units */

@@ -32,24 +32,22 @@ static const struct {
     {"", "upgrade check", "Show what an upgrade to this release needs"},
 };
 
-/* A command belongs to the group that has its first word. The last two groups take the other
- * commands, and those for units. */
+/* A command belongs to the group that has its first word, or that its module names. The last two
+ * groups take the other commands, and those for units. */
 static const struct {
     const char *name, *title, *words;
 } groups[] = {
     {"servers", "Set up and run servers", "install uninstall server backup restore upgrade"},
     {"agents", "Join hosts and run agents", "join leave agent doctor"},
     {"changes", "Change the configuration",
-     "apply diff delete edit revert rollback confirm history show secure allow publish credential"},
+     "apply diff delete edit revert rollback confirm history show secure allow credential"},
     {"documents", "Read and check documents",
      "get describe analyze lint convert explain-field schema policy"},
-    {"diagnosis", "Watch and troubleshoot", "console status top tap failures explain report"},
-    {"services", "Services of this host",
-     "service deploy drain undrain heartbeat grpc-bootstrap envoy-bootstrap export"},
-    {"hosts", "Hosts of the mesh", "token host gossip consul"},
+    {"diagnosis", "Watch and troubleshoot", "status tap failures explain report"},
+    {"services", "Services of this host", "service drain undrain heartbeat"},
+    {"hosts", "Hosts of the mesh", "token host"},
     {"ca", "Certificate authority", "ca"},
-    {"operators", "Operators and remote access",
-     "operator login logout whoami context address provider"},
+    {"operators", "Operators and remote access", "operator login logout whoami context"},
     {"other", "Other commands", ""},
     {"units", "Run by systemd units", ""},
 };
@@ -77,7 +75,8 @@ size_t help_group_of(const struct command *c)
 
     if (command_is_for_units(c))
         return COUNT(groups) - 1;
-    while (i + 2 < COUNT(groups) && !str_has_word(str_from(groups[i].words), first_word(c)))
+    while (i + 2 < COUNT(groups) && !str_eq(command_group(c), str_from(groups[i].name)) &&
+           !str_has_word(str_from(groups[i].words), first_word(c)))
         i++;
     return i;
 }

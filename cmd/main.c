@@ -123,7 +123,7 @@ static int run(const struct command *c, const struct args *args)
     bool is_of_unit = is_ours && notify_is_of_unit(), is_service = is_ours && notify_is_service();
     bool is_daemon = str_ends(str_from(c->name), STR(" run")); /* not the unit's ExecReload */
     int64_t start_ms = clock_running_ms(), end_ms;
-    int code = c->run(args);
+    int code = command_run(args);
 
     end_ms = clock_running_ms();
     /* What is missing before `join` or `init` is not tried again. */

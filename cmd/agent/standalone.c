@@ -23,7 +23,7 @@
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/unsafe_files.h"
 #include "cmd/cli/command.h"
-#include "cmd/cli/credential.h"
+#include "cmd/common/credential.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"

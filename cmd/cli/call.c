@@ -6,18 +6,17 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cmd/cli/delegate.h"
 #include "cmd/cli/machine.h"
+#include "cmd/cli/output.h"
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/findings.h"
-#include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/server_account.h"
 #include "proxy/rpc/fetch.h"
 
-#define CALL_MS          60000
+#define CHECK_MS         60000
 #define SMALL_BODY_BYTES (8u << 10)
 
 const char call_remote[] = "the server of the context";
@@ -28,13 +27,20 @@ const char *call_server_socket(const struct args *a, const char *flag)
                                      : args_path(a, flag, "WEFT_SOCKET", server_account_socket());
 }
 
+static const struct args *args_of(const struct api_user *user)
+{
+    return CONTAINER((uintptr_t)user, struct args, user);
+}
+
+static void choose_server(struct call *c)
+{
+    c->args = args_of(c->user);
+    c->socket = call_server_socket(c->args, "socket");
+}
+
 void call_init(struct call *c, const struct args *a)
 {
-    *c = (struct call){.args = a,
-                       .socket = a->delegate ? NULL : call_server_socket(a, "socket"),
-                       .timeout_ms = CALL_MS};
-    buf_init(&c->body, LIMIT_APPLY_BYTES * 2u);
-    arena_init(&c->arena);
+    call_init_for(c, &a->user);
 }
 
 bool call_choose(struct call *c, const struct args *a)
@@ -46,26 +52,11 @@ bool call_choose(struct call *c, const struct args *a)
     return true;
 }
 
-int call_done(struct call *c, int code)
-{
-    buf_done(&c->body);
-    arena_done(&c->arena);
-    return code;
-}
-
-bool call_pause(const struct args *a, int64_t ms)
-{
-    if (a->delegate)
-        return a->delegate->pause(a->delegate, ms);
-    (void)usleep((useconds_t)MAX(ms, 0) * 1000); /* a signal only shortens it */
-    return true;
-}
-
 static int send_remote(struct call *c, const struct fetch_request *r, struct err *err)
 {
     struct context chosen, *x = c->context ? c->context : &chosen;
     struct fetch_request check = {
-        .path = STR("/v1/whoami"), .answer_max = r->answer_max, .timeout_ms = CALL_MS};
+        .path = STR("/v1/whoami"), .answer_max = r->answer_max, .timeout_ms = CHECK_MS};
 
     if (!c->context && remote_context(c->args, &c->arena, x, err))
         return -1;
@@ -91,19 +82,6 @@ static void print_warning(const struct http_head *answer)
         return;
     has_warned = true;
     fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(text));
-}
-
-/* A command that polls prints it once. */
-static void warn_of_silent_servers(const struct args *a, const struct node *root)
-{
-    static atomic_bool has_warned;
-    const struct node *silent = node_get(root, STR("silentServers"));
-
-    if (!silent || (!a->delegate && atomic_exchange(&has_warned, true)))
-        return;
-    for (const struct node *n = silent->first; n; n = n->next)
-        tell(a, TELL_WARNING, "server %.*s does not answer; its hosts are unknown",
-             STR_ARG(n->text));
 }
 
 static int explain_lost_response(struct err *err)
@@ -133,8 +111,8 @@ static int explain_absent_server(const struct call *c, struct err *err)
     return -1;
 }
 
-int call_send(struct call *c, const char *method, struct str path, const char *accept,
-              const char *type, struct str body, struct err *err)
+static int send_request(struct call *c, const char *method, struct str path, const char *accept,
+                        const char *type, struct str body, struct err *err)
 {
     struct str user = str_from(getenv("SUDO_USER")); /* for the history and the audit log */
     struct http_field fields[3] = {{STR("accept"), str_from(accept)}};
@@ -151,17 +129,12 @@ int call_send(struct call *c, const char *method, struct str path, const char *a
                               .timeout_ms = c->timeout_ms,
                               .on_head = print_warning,
                               .is_sent = &is_sent};
-    struct err ignored;
 
     if (user.n > 0 && http_is_value(user) && c->socket != call_remote)
         fields[r.field_count++] = (struct http_field){STR("weft-sudo-user"), user};
     if (c->if_match.n)
         fields[r.field_count++] = (struct http_field){STR("if-match"), c->if_match};
-    buf_clear(&c->body);
-    if (c->args->delegate) {
-        if (c->args->delegate->send(c, method, path, type, body, err))
-            return -1;
-    } else if (c->socket == call_remote) {
+    if (c->socket == call_remote) {
         if (send_remote(c, &r, err))
             return err->code == ERR_UNKNOWN ? explain_lost_response(err) : -1;
     } else if (fetch_wait(&r, &c->status, &c->body, err)) {
@@ -169,10 +142,6 @@ int call_send(struct call *c, const char *method, struct str path, const char *a
             return explain_lost_response(err);
         return explain_absent_server(c, err);
     }
-    c->root = NULL;
-    if (json_read(arena_str(&c->arena, buf_str(&c->body)), &c->arena, &c->root, &ignored))
-        c->root = NULL; /* YAML or text: printed as it is */
-    warn_of_silent_servers(c->args, c->root);
     return 0;
 }
 
@@ -230,42 +199,10 @@ void call_print_findings_to(FILE *to, const struct node *list)
     buf_done(&b);
 }
 
-static int exit_of(unsigned status)
-{
-    switch (status) {
-    case 401:
-    case 403:
-        return EXIT_DENIED;
-    case 404:
-        return EXIT_NOT_FOUND;
-    case 409:
-    case 412:
-        return EXIT_CONFLICT;
-    case 502:
-    case 503:
-        return EXIT_UNREACHABLE;
-    case 504:
-        return EXIT_TIMEOUT;
-    default:
-        return EXIT_REFUSED;
-    }
-}
-
-enum err_cause call_cause(const struct call *c)
-{
-    struct str code = node_text(c->root, "code");
-
-    return err_cause_named(code.p, code.n);
-}
-
-int call_refused(const struct call *c)
+static void print_refusal(const struct call *c)
 {
     struct str detail = node_text(c->root, "detail"), title = node_text(c->root, "title");
 
-    if (c->args->delegate) {
-        c->args->delegate->refused(c);
-        return exit_of(c->status);
-    }
     if (!c->root)
         fprintf(stderr, "weft: the server answered %u: %.*s\n", c->status,
                 STR_ARG(buf_str(&c->body)));
@@ -277,31 +214,53 @@ int call_refused(const struct call *c)
         fprintf(stderr, "weft: it is unknown whether the change was made. When weft status shows a "
                         "writer, look for it with weft history or weft get audit before you repeat "
                         "it\n");
-    return exit_of(c->status);
 }
 
-int call_ask(struct call *c, const char *method, struct str path, const char *accept,
-             const char *type, struct str body)
+/* ---- the user ---- */
+
+static void print_message(const struct api_user *user, enum tell_kind kind, struct str text)
 {
-    struct err err;
+    static const char *const prefixes[] = {[TELL_ERROR] = "weft: ",
+                                           [TELL_DETAIL] = "  ",
+                                           [TELL_WARNING] = "weft: warning: ",
+                                           [TELL_NOTE] = "weft: note: ",
+                                           [TELL_FACT] = "weft: "};
 
-    if (call_send(c, method, path, accept, type, body, &err))
-        return tell_failure(c->args, &err);
-    return c->status >= 300 ? call_refused(c) : -1;
+    output_progress_clear();
+    (void)fflush(stdout); /* it only orders the two streams */
+    if (kind != TELL_RESULT)
+        fprintf(stderr, "%s%.*s\n", prefixes[kind], STR_ARG(text));
+    else if (!output_is_json(args_of(user)))
+        printf("%.*s\n", STR_ARG(text));
 }
 
-void call_escape(struct buf *out, struct str s)
+static void print_retry(const struct api_user *user)
 {
-    for (size_t i = 0; i < s.n; i++) {
-        unsigned char b = (unsigned char)s.p[i];
-
-        if ((b >= 'a' && b <= 'z') || (b >= 'A' && b <= 'Z') || (b >= '0' && b <= '9') ||
-            strchr("-._~", b))
-            buf_addc(out, (char)b);
-        else
-            buf_printf(out, "%%%02X", b);
-    }
+    print_message(user, TELL_FACT, STR("trying again"));
 }
+
+static void print_progress(struct str line)
+{
+    if (line.n)
+        output_progress("%.*s", STR_ARG(line));
+    else
+        output_progress_clear();
+}
+
+static bool pause_for(const struct api_user *user, int64_t ms)
+{
+    (void)user;                                  /* who leaves ends the process */
+    (void)usleep((useconds_t)MAX(ms, 0) * 1000); /* a signal only shortens it */
+    return true;
+}
+
+const struct api_user call_user = {.prepare = choose_server,
+                                   .send = send_request,
+                                   .refused = print_refusal,
+                                   .pause = pause_for,
+                                   .tell = print_message,
+                                   .retry = print_retry,
+                                   .progress = print_progress};
 
 int call_and_print(const struct args *a, const char *method, struct str path, struct str body,
                    void (*print)(const struct node *response))

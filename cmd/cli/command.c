@@ -6,10 +6,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/cli/call.h"
 #include "cmd/cli/table.h"
-#include "cmd/cli/tell.h"
-#include "mesh/base/limits.h"
-#include "mesh/format/findings.h"
+#include "cmd/common/tell.h"
+#include "mesh/base/buf.h"
 #include "mesh/os/log.h"
 
 static const struct flag help_flag = {"help", 'h', FLAG_SWITCH, NULL, "Print this help."};
@@ -103,7 +103,7 @@ int args_parse(const struct command *c, int argc, char **argv, struct args *out,
 {
     bool flags = true;
 
-    *out = (struct args){.command = c};
+    *out = (struct args){.command = c, .user = call_user};
     for (int i = 0; i < argc; i++) {
         const char *arg = argv[i];
 
@@ -206,7 +206,7 @@ static bool print_ineffective(const struct args *a, const char *names, const cha
         const char *name = a->given[i].flag->name;
 
         if (str_has_word(str_from(names), str_from(name))) {
-            tell(a, is_warning ? TELL_WARNING : TELL_ERROR, "--%s has no effect %s", name, where);
+            tell(&a->user, is_warning ? TELL_WARNING : TELL_ERROR, "--%s has no effect %s", name, where);
             found = true;
         }
     }
@@ -300,27 +300,6 @@ const char *command_start_hint(const char *unit, const char *otherwise)
     return otherwise;
 }
 
-int command_findings(const struct findings *f, struct err *err)
-{
-    bool has_first = false;
-    struct buf b;
-
-    buf_init(&b, LIMIT_API_BODY_BYTES);
-    for (const struct finding *one = f->first; one; one = one->next) {
-        bool is_error = one->severity == SEVERITY_ERROR;
-
-        if (is_error && !has_first) {
-            has_first = true; /* the err, which is printed by who handles it */
-            continue;
-        }
-        buf_clear(&b);
-        finding_print(one, &b);
-        log_tell(is_error ? LOG_ERROR : LOG_WARN, buf_str(&b));
-    }
-    buf_done(&b);
-    return findings_err(f, err);
-}
-
 int command_failed(const struct err *err)
 {
     struct buf b;
@@ -330,29 +309,6 @@ int command_failed(const struct err *err)
     log_tell(LOG_ERROR, buf_str(&b));
     buf_done(&b);
     return command_exit_code(err);
-}
-
-int command_exit_code(const struct err *err)
-{
-    switch (err->code) {
-    case ERR_INVALID:
-    case ERR_UNSUPPORTED:
-    case ERR_LIMIT:
-    case ERR_FULL:
-        return EXIT_REFUSED;
-    case ERR_MISSING:
-        return EXIT_NOT_FOUND;
-    case ERR_CONFLICT:
-        return EXIT_CONFLICT;
-    case ERR_DENIED:
-        return EXIT_DENIED;
-    case ERR_IO:
-    case ERR_UNKNOWN:
-    case ERR_NOT_WRITER:
-    case ERR_NONE:
-        return EXIT_UNREACHABLE;
-    }
-    return EXIT_UNREACHABLE;
 }
 
 int command_usage_error(const char *text)

@@ -1,28 +1,15 @@
 /* Commands and their flags as tables: parsing, --help and usage errors come from the same rows.
  *
  * Ownership: values point into argv.
- * Threads:   start-up only. Exit codes are one set for every command and output format.
+ * Threads:   start-up only.
  */
 #pragma once
 
+#include "cmd/common/api_user.h"
+#include "cmd/common/exit_code.h"
 #include "mesh/base/base.h"
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
-
-enum exit_code {
-    EXIT_DONE = 0,
-    EXIT_FINDINGS = 1, /* findings, or a difference */
-    EXIT_USAGE = 2,
-    EXIT_UNREACHABLE = 3, /* no server */
-    EXIT_REFUSED = 4,     /* by validation */
-    EXIT_CONFLICT = 5,
-    EXIT_DENIED = 6,
-    EXIT_NOT_FOUND = 7,
-    EXIT_TIMEOUT = 8,
-    EXIT_COMMAND_FAILED = 9, /* these three end a deploy */
-    EXIT_UNHEALTHY = 10,
-    EXIT_CALLS_FAIL = 11,
-};
 
 enum flag_kind { FLAG_SWITCH, FLAG_TEXT, FLAG_REPEATED };
 
@@ -57,7 +44,7 @@ struct args {
     size_t rest_count;
     /* Lists all commands. If it is set, asking for a flag that none of them has fails an assertion. */
     const struct command *(*command_at)(size_t i);
-    struct delegate *delegate; /* NULL unless the server runs the command (delegate.h) */
+    struct api_user user; /* for calls to the API and for messages (call.h) */
 };
 
 struct command {
@@ -94,10 +81,6 @@ bool args_wants_json(const struct args *a, bool *is_json);
 
 /* Print "weft: error text" and return the exit code that fits its kind. */
 int command_failed(const struct err *err);
-int command_exit_code(const struct err *err);
-/* Print every finding to standard error, one a line; the first becomes the err. Returns -1. */
-struct findings;
-int command_findings(const struct findings *f, struct err *err);
 
 /* What to run next, for people: by systemd where it runs and the unit is installed. "weft-agent" gives
  * "systemctl enable --now weft-agent", else `otherwise`. */

@@ -5,21 +5,8 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "mesh/base/duration.h"
-#include "mesh/base/printable.h"
 
 #define DAY_MS 86400000
-
-int drain_check_reason(struct str reason, struct err *err)
-{
-    struct str rest = reason;
-
-    while (rest.n > 0 && printable_size(rest) > 0)
-        rest = str_sub(rest, printable_size(rest), rest.n);
-    if (rest.n > 0 || reason.n > DRAIN_REASON_BYTES)
-        return err_set(err, ERR_INVALID, "the reason must be one line of up to %u bytes",
-                       DRAIN_REASON_BYTES);
-    return 0;
-}
 
 bool drain_print_warnings(const struct node *first)
 {

@@ -2,10 +2,8 @@
 #pragma once
 
 #include "cmd/cli/command.h"
+#include "cmd/common/drain_reason.h"
 #include "mesh/format/node.h"
-
-/* Limit (Hosts): Length of the reason of a drain. If exceeded: The drain is refused. */
-#define DRAIN_REASON_BYTES 400u
 
 /* clang-format off */
 #define DRAIN_FLAGS \
@@ -17,7 +15,6 @@
     {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."}
 /* clang-format on */
 
-int drain_check_reason(struct str reason, struct err *err) MUST_USE;
 /* Returns false after printing an error if DRAIN_FLAGS are not valid. */
 bool drain_check_flags(const struct args *a);
 /* Print a list of sentences as warnings, from its first. Returns true if there are any. */

@@ -1,16 +1,10 @@
 #include "cmd/cli/get_pages.h"
 
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "mesh/format/json.h"
 
 /* of revisions and audit, without --limit */
 #define PAGE_MAX 5000u /* that the server gives */
-
-void get_add_query(struct buf *path, const char *name, struct str value)
-{
-    buf_printf(path, "%c%s=", str_has(buf_str(path), '?') ? '&' : '?', name);
-    call_escape(path, value);
-}
 
 /* Add the items of the latest response to the list, which then has its "continue". */
 static struct node *join_page(struct call *c, const struct node *list)
@@ -37,7 +31,7 @@ static int read_limit(const struct args *a, size_t *limit)
 
     if (args_has(a, "limit") &&
         !str_uint(str_from(args_text(a, "limit", "")), 0, INT32_MAX, &value)) {
-        return tell_error(a, -1, "--limit is a number of items, or 0 for all");
+        return tell_error(&a->user, -1, "--limit is a number of items, or 0 for all");
     }
     *limit = (size_t)value;
     return 0;

@@ -8,20 +8,12 @@
 #include <unistd.h>
 
 #include "cmd/cli/terminal.h"
+#include "cmd/common/tell.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/printable.h"
 
 void screen_text(struct buf *out, struct str s)
 {
-    while (s.n > 0) {
-        size_t n = printable_size(s);
-
-        if (n > 0)
-            buf_add(out, str_sub(s, 0, n));
-        else
-            buf_printf(out, "\\x%02x", (unsigned char)*s.p);
-        s = str_sub(s, MAX(n, 1u), s.n);
-    }
+    tell_escape(out, s);
 }
 
 void screen_print_json(struct str json)

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/secure.h"
 #include "cmd/operation/change_wait.h"
@@ -183,7 +184,7 @@ void change_print_warnings(const struct node *answer)
 
 void change_print_order(const struct order *o)
 {
-    if (o->is_json)
+    if (output_is_json(o->call.args))
         screen_print_json(buf_str(&o->call.body));
     else
         change_print(o->call.root);

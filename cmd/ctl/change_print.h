@@ -1,7 +1,7 @@
 /* What a change did or would do, for people. */
 #pragma once
 
-#include "cmd/operation/change_order.h"
+#include "cmd/ctl/change_flags.h"
 
 /* The whole response to an apply, a deletion or a rollback. */
 void change_print(const struct node *answer);

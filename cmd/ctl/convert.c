@@ -5,8 +5,6 @@
 #include <string.h>
 
 #include "cmd/cli/command.h"
-#include "cmd/modules/kubernetes/cli/cluster_services.h"
-#include "cmd/modules/kubernetes/cli/envoy_filter.h"
 #include "cmd/ctl/files.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/limits.h"
@@ -16,12 +14,7 @@
 #include "mesh/document/ini_write.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
-#include "mesh/schema/identity.h"
 #include "mesh/os/file.h"
-
-/* Limit (Documents): Size of an input of `weft convert --cluster`, which is read into memory.
- * If exceeded: It is refused; convert one namespace at a time. */
-#define CLUSTER_BYTES (1u << 30)
 
 struct input {
     struct input *next;
@@ -33,8 +26,6 @@ struct conversion {
     struct findings findings;
     struct object_list objects;
     struct input *inputs, **inputs_end;
-    struct envoy_filters filters;
-    struct cluster_services cluster;
     struct read_budget budget;
     struct documents_how loading, survey, translation;
     struct derivation *derived;
@@ -82,10 +73,10 @@ static void derive_inputs(struct conversion *c, const char *domain)
     c->objects = derivation_documents(c->derived);
 }
 
-static const char *wanted_input(const struct args *a)
+static const char *wanted_input(const struct args *a, const struct convert_source *source)
 {
-    if (args_has(a, "cluster"))
-        return "Service that can be converted";
+    if (source->wanted)
+        return source->wanted;
     return args_has(a, "derived") ? "Gateway or attached route of the Gateway API" : "document";
 }
 
@@ -194,76 +185,27 @@ static int print_converted(struct conversion *c, size_t output)
     return code;
 }
 
-static void choose_translation(const struct args *a, struct conversion *c)
-{
-    bool is_cluster = args_has(a, "cluster");
-    void *arg = is_cluster ? (void *)&c->cluster : (void *)&c->filters;
-
-    c->cluster.network = str_from(args_text(a, "cluster", NULL));
-    c->cluster.domain = str_from(args_text(a, "domain", "cluster.local"));
-    c->cluster.trust_domain = str_from(args_text(a, "trust-domain", "cluster.local"));
-    c->survey = (struct documents_how){
-        .translate = is_cluster ? cluster_services_survey : envoy_filter_survey,
-        .translate_arg = arg};
-    c->translation = (struct documents_how){
-        .takes_not_yet = true,
-        .translate = is_cluster ? cluster_services_translate : envoy_filter_translate,
-        .translate_arg = arg};
-}
-
-static int survey_standard_input(struct conversion *c, struct err *err)
-{
-    struct buf text;
-    int rc;
-
-    buf_init(&text, CLUSTER_BYTES);
-    rc = file_read_input("-", &text, err) ? -1 : survey_file(c, STR("(stdin)"), buf_str(&text), err);
-    buf_done(&text);
-    return rc;
-}
-
-static int survey_inputs(const struct args *a, struct conversion *c, struct err *err)
-{
-    int rc;
-
-    if (!args_has(a, "cluster")) {
-        c->loading.budget = &c->budget;
-        return files_each(a, survey_file, c, err);
-    }
-    rc = args_has(a, "file") || a->rest_count > 0 ? files_each_within(a, CLUSTER_BYTES, survey_file, c, err)
-                                                  : survey_standard_input(c, err);
-    if (rc && err->code == ERR_LIMIT)
-        return err_wrap(err, "convert one namespace at a time, and apply each with an --owner of its own");
-    return rc;
-}
-
-int convert_run(const struct args *a)
+int convert_from(const struct args *a, const struct convert_source *source)
 {
     const char *want = args_text(a, "output", "yaml");
-    struct conversion c = {.inputs_end = &c.inputs};
+    struct conversion c = {.inputs_end = &c.inputs,
+                           .loading.budget = source->read ? NULL : &c.budget,
+                           .survey = {.translate = source->survey, .translate_arg = source->arg},
+                           .translation = {.takes_not_yet = true, .translate = source->translate, .translate_arg = source->arg}};
     struct err err;
     size_t output = 0;
     int code;
 
     while (output < COUNT(outputs) && strcmp(outputs[output].name, want) != 0)
         output++;
-    if ((!args_has(a, "file") && !args_has(a, "cluster")) || output == COUNT(outputs)) {
+    if ((!args_has(a, "file") && !source->read) || output == COUNT(outputs)) {
         fprintf(stderr,
                 "weft: weft convert -f FILE (a file, a folder, or -), -o yaml, json or ini\n");
         return EXIT_USAGE;
     }
-    if (args_has(a, "derived") ? args_refuse(a, "cluster trust-domain", "with --derived")
-                               : !args_has(a, "cluster") &&
-                                     args_refuse(a, "domain trust-domain", "without --cluster"))
-        return EXIT_USAGE;
-    if (!identity_trust_domain_ok(str_from(args_text(a, "trust-domain", "cluster.local")))) {
-        fprintf(stderr, "weft: --trust-domain is a name such as cluster.local, without spiffe://\n");
-        return EXIT_USAGE;
-    }
     arena_init(&c.arena);
     findings_init(&c.findings, &c.arena);
-    choose_translation(a, &c);
-    if (survey_inputs(a, &c, &err)) {
+    if ((source->read ? source->read : files_each)(a, survey_file, &c, &err)) {
         code = command_failed(&err);
     } else {
         read_inputs(&c);
@@ -271,15 +213,19 @@ int convert_run(const struct args *a)
             derive_inputs(&c, args_text(a, "domain", "cluster.local"));
         print_findings(&c);
         if (c.findings.errors == 0 && c.objects.count == 0)
-            fprintf(stderr, "weft: there is no %s in what was given\n", wanted_input(a));
+            fprintf(stderr, "weft: there is no %s in what was given\n", wanted_input(a, source));
         code = findings_errors_besides(&c.findings, FIND_NOT_YET) || c.objects.count == 0
                    ? EXIT_REFUSED
                    : print_converted(&c, output);
     }
     derivation_free(c.derived);
-    multimap_done(&c.cluster.pods);
-    multimap_done(&c.cluster.templates);
-    map_done(&c.cluster.ambient);
     arena_done(&c.arena);
     return code;
+}
+
+int convert_run(const struct args *a)
+{
+    if (!args_has(a, "derived") && args_refuse(a, "domain", "without --derived"))
+        return EXIT_USAGE;
+    return convert_from(a, &(struct convert_source){0});
 }

@@ -135,10 +135,8 @@ static const struct flag lint_flags[] = {
 static const struct flag convert_flags[] = {
     FILES_FLAGS,
     {"output", 'o', FLAG_TEXT,     "yaml|json|ini", "Output syntax (default yaml)."},
-    {"cluster", 0, FLAG_TEXT, "NETWORK", "Turn the Services and Pods of a cluster with Istio into ServiceEntries behind the gateway of this network."},
     {"derived", 0, FLAG_SWITCH, NULL, "Print the documents that weft derives from those of the Kubernetes Gateway API."},
     {"domain", 0, FLAG_TEXT, "DOMAIN", "With --cluster or --derived: the DNS domain of services (default cluster.local)."},
-    {"trust-domain", 0, FLAG_TEXT, "DOMAIN", "With --cluster: the cluster's trust domain (default cluster.local)."},
 };
 static const struct flag field_flags[] = {
     {"recursive", 'r', FLAG_SWITCH, NULL, "Include nested fields."},

@@ -2,9 +2,9 @@
 
 #include <stdio.h>
 
+#include "cmd/cli/module.h"
 #include "cmd/ctl/audit.h"
 #include "cmd/ctl/convert.h"
-#include "cmd/modules/gateway_api/cli/gateway_tables.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
@@ -188,7 +188,7 @@ static void print_name(const struct node *n)
 {
     static const char *const names[] = {"metadata.name", "name",     "service", "id",
                                         "serial",        "revision", "n"};
-    struct str kind = gateway_tables_kind(n), name = STR_NONE;
+    struct str kind = get_kind_name(n), name = STR_NONE;
 
     for (size_t i = 0; i < COUNT(names) && name.n == 0; i++)
         name = node_text(n, names[i]);
@@ -358,38 +358,23 @@ static int filter_items(struct call *c, const struct item_filter *f)
 /* Some kinds have columns of their own. */
 static const struct table_column *choose_columns(struct call *c, const struct table_column *usual)
 {
-    const struct table_column *own =
-        usual == table_objects && c->root ? gateway_tables_prepare(c->root, &c->arena) : NULL;
+    for (const struct cli_module *const *m = cli_modules; *m; m++) {
+        const struct table_column *own = (*m)->columns && usual == table_objects && c->root
+                                             ? (*m)->columns(c->root, &c->arena)
+                                             : NULL;
 
-    if (own)
-        return own;
+        if (own)
+            return own;
+    }
     return add_certificates(c) ? table_credentials : usual;
 }
 
-/* The command has found nothing. If it has asked for Istio's Gateways, it may mean the others. */
-static void note_other_gateways(const struct args *a)
+static void note_nothing_found(const struct args *a)
 {
-    struct str rest = str_from(a->rest_count > 0 ? a->rest[0] : ""), word = rest;
-    struct err ignored;
-    struct buf path;
-    struct call c;
-
-    (void)str_cut(&rest, '/', &word);
-    if (kind_find_any(word) != kind_get(KIND_GATEWAY))
-        return;
-    call_init(&c, a);
-    buf_init(&path, GET_PATH_BYTES);
-    buf_adds(&path, "/v1/gtw?limit=1");
-    if (!args_has(a, "all-namespaces"))
-        get_add_query(&path, "namespace", str_from(args_text(a, "namespace", "default")));
-    if (call_send(&c, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &ignored) == 0 &&
-        node_first(c.root, "items"))
-        fprintf(stderr,
-                "weft: %.*s means Istio's kind; for the Gateways of the Gateway API, try: weft get "
-                "gtw\n",
-                STR_ARG(word));
-    buf_done(&path);
-    (void)call_done(&c, 0);
+    for (const struct cli_module *const *m = cli_modules; *m; m++) {
+        if ((*m)->on_nothing_found)
+            (*m)->on_nothing_found(a);
+    }
 }
 
 /* `filter` may be NULL. */
@@ -422,7 +407,7 @@ static int show_list(const struct args *a, struct str path, const struct table_c
     }
     if (code == EXIT_NOT_FOUND || (code == EXIT_DONE && c.root && node_get(c.root, STR("items")) &&
                                    !node_first(c.root, "items")))
-        note_other_gateways(a);
+        note_nothing_found(a);
     return call_done(&c, code);
 }
 
@@ -469,6 +454,13 @@ static bool print_other_command(const struct args *a, struct str word, struct st
         fprintf(stderr, "weft: \"%.*s\" is no kind of document; try: %s\n", STR_ARG(word), meant);
     arena_done(&arena);
     return meant != NULL;
+}
+
+struct str get_kind_name(const struct node *document)
+{
+    const struct kind *k = kind_of_document(document);
+
+    return k ? str_from(k->name) : node_text(document, "kind");
 }
 
 const struct kind *get_target(const struct args *a, struct str *name)

@@ -20,6 +20,9 @@ int get_run(const struct args *a);
 /* Fetch a list and print it as -o says. Returns an exit code. */
 int get_list(const struct args *a, struct str path, const struct table_column *columns);
 
+/* The name by which commands know the document's kind. It differs from `kind` where two groups of
+ * kinds use one word. */
+struct str get_kind_name(const struct node *document);
 /* Read KIND, KIND NAME or KIND/NAME from the arguments; NULL if it is no kind. */
 const struct kind *get_target(const struct args *a, struct str *name);
 void get_document_path(const struct args *a, const struct kind *k, struct str name,

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "cmd/cli/command.h"
-#include "cmd/cli/credential.h"
+#include "cmd/common/credential.h"
 #include "cmd/ctl/analyze.h"
 #include "cmd/ctl/files.h"
 #include "mesh/analysis/validate_set.h"

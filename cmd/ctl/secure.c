@@ -4,7 +4,7 @@
 
 #include "cmd/cli/output.h"
 #include "cmd/cli/table.h"
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/operation/change_wait.h"
 #include "cmd/operation/secure_policy.h"
@@ -33,7 +33,7 @@ static int read_target(const struct args *a, struct secure_target *t)
 {
     uint64_t port;
 
-    *t = (struct secure_target){.args = a,
+    *t = (struct secure_target){.user = &a->user,
                                 .ns = str_from(args_text(a, "namespace", "default")),
                                 .service = str_from(a->rest_count ? a->rest[0] : ""),
                                 .port = str_from(args_text(a, "port", ""))};
@@ -189,7 +189,7 @@ static void add_outside(struct call *c, const struct secure_target *t)
     struct node *list = node_new(&c->arena, NODE_LIST);
     struct call q;
 
-    call_init(&q, t->args);
+    call_init_for(&q, t->user);
     for (const struct node *n = service_ask_hosts(&q, "outside", t->ns, t->service); n;
          n = n->next) {
         if ((node_first(n, "listening") || node_first(n, "closing")) && has_namespace(n, t))
@@ -236,7 +236,7 @@ static int send_document(const struct args *a, const struct secure_target *t, st
         change_print_warnings(c.root);
     }
     if (code < 0)
-        code = change_check_hold(a, c.root);
+        code = change_check_hold(&a->user, c.root);
     if (code < 0 && is_json)
         code = is_check && secure_has_findings(c.root) ? EXIT_FINDINGS : EXIT_DONE;
     else if (code < 0)
@@ -245,11 +245,11 @@ static int send_document(const struct args *a, const struct secure_target *t, st
         fprintf(stderr, "weft: without a service or --namespace, weft secure concerns the whole "
                         "mesh; an editor names its namespace\n");
     if (code == EXIT_DONE && args_has(a, "wait"))
-        code = change_wait(a, c.root, SECURE_WAIT_MS, is_json);
+        code = change_wait(&a->user, c.root, SECURE_WAIT_MS, is_json);
     if (code == EXIT_DONE && (has_no_effect(c.root) || may_be_overruled(c.root)))
         code = EXIT_FINDINGS;
     if (code == EXIT_DONE && t->stays_open && !is_check)
-        code = tell_error(a, EXIT_FINDINGS,
+        code = tell_error(&a->user, EXIT_FINDINGS,
                           "services still accept plaintext; in each PeerAuthentication above, set "
                           "mtls.mode to STRICT, and exempt single ports with portLevelMtls");
     if (code == EXIT_DONE && args_has(a, "wait") && !is_json && !t->exceptions)

@@ -19,10 +19,7 @@
 #include "cmd/agent/restart/master.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/cli/command.h"
-#include "cmd/modules/providers/cli/id_token.h"
 #include "cmd/cli/output.h"
-#include "cmd/modules/docker/cli/container_watch.h"
-#include "cmd/modules/grpc/cli/grpc_bootstrap.h"
 #include "cmd/host/join.h"
 #include "cmd/host/leave.h"
 #include "cmd/host/doctor/preview.h"
@@ -210,20 +207,11 @@ static int guard_run(const struct args *args)
 
 /* ---- commands ---- */
 
-static const struct flag bootstrap_flags[] = {
-    {"output",  'o', FLAG_TEXT, "FILE",    "Write to a file (default, and -o json: standard output)."},
-    {"address", 0,   FLAG_TEXT, "ADDRESS", "Reach the agent at xds of agent.ini, such as 127.0.0.1:15010 (default: its socket)."},
-    {"socket",  's', FLAG_TEXT, "PATH",
-     "The agent's socket, beside which xds.sock is (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},
-};
-
 static const struct flag join_flags[] = {
     {"token-file", 'f', FLAG_TEXT,   "FILE",
      "Read the token from a file, or - for standard input (argv shows in ps)."                            },
     {"bundle",     'b', FLAG_TEXT,   "FILE",
      "Join without a connection, by a file of weft host bundle, or - for standard input."},
-    {"provider", 0, FLAG_TEXT, "NAME", "Join with a token of this IdentityProvider, at the address of the mesh."},
-    ID_TOKEN_FLAGS,
     {"name",       0,   FLAG_TEXT,   "NAME",
      "Name of this host in the mesh (default: its host name, with a number if that is taken and the host comes by a "
      "provider or by a token with --remove-after)."},
@@ -319,7 +307,6 @@ static const struct flag chown_flags[] = {
 
 static const struct flag setup_flags[] = {
     {"remove", 0, FLAG_SWITCH, NULL, "Remove the drop-in, and weft's rules from saved firewalls. The limit stays until the next boot."},
-    {"envoy", 0, FLAG_SWITCH, NULL, "Only add the drain time to a weft-envoy.service that lacks it. An upgrade does this."},
 };
 
 static const struct flag release_flags[] = {
@@ -388,10 +375,6 @@ const struct command agent_commands[] = {
      "agent's unit has failed permanently. If there are none, the command succeeds. While an agent is running, it changes\n"
      "nothing (exit code 5), except with --port or --saved. Without --all, guarded ports stay closed and virtual addresses are refused.",
      release_flags, COUNT(release_flags), 0, 0, release_run},
-    {"agent containers", "", "List the containers of Docker and Podman as the agent sees them.",
-     "Prints their names, addresses and weft labels as JSON. Needs root. weft-containers.service runs this command to inform\n"
-     "the agent, which has no access to the runtimes.",
-     NULL, 0, 0, 0, container_watch_run},
     {"agent resolved", "[flags]", "Configure systemd-resolved to resolve mesh names.",
      "Creates a link weft0 whose nameserver for the mesh's domains is the agent. Needs root. The agent's unit runs it at\n"
      "each start, and so does an agent that runs as root. On a host without systemd-resolved, the command does nothing.",
@@ -404,10 +387,5 @@ const struct command agent_commands[] = {
      "weft-host.service runs it when the agent asks. It raises a small limit for connection tracking, adds or removes the\n"
      "drop-in for the drain at a shutdown, and tells the agent which saved firewalls contain weft's rules.",
      setup_flags, COUNT(setup_flags), 0, 0, setup_run},
-    {"grpc-bootstrap", "[flags] [SERVICE]", "Print the file by which gRPC programs of this host find the mesh.",
-     "Programs read it from $GRPC_XDS_BOOTSTRAP and call xds:///HOST:PORT. SERVICE, NAME or NAMESPACE/NAME, is the service of this\n"
-     "host that the program belongs to. With it, and direct_grpc = true in services.d, the program connects to other hosts itself:\n\n"
-     "  weft grpc-bootstrap orders -o /etc/orders/xds.json",
-     bootstrap_flags, COUNT(bootstrap_flags), 0, 1, grpc_bootstrap_run},
 };
 const size_t agent_command_count = COUNT(agent_commands);

@@ -12,7 +12,6 @@
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/state/clock.h"
 #include "cmd/cli/command.h"
-#include "cmd/modules/providers/cli/id_token.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/server_choice.h"
 #include "cmd/cli/token_file.h"
@@ -58,6 +57,7 @@
 struct join {
     const struct args *args;
     const char *provider; /* NULL: `token` is a join token, and not the address of the mesh */
+    join_token_fn *read_id_token;
     struct buf id_token;
     const char *state_dir, *name, *address;
     int64_t wait_until_ms; /* for an approval; INT64_MAX: as long as the server keeps the request */
@@ -436,7 +436,7 @@ static const char *call_with_id_token(struct join *j, unsigned *status, struct b
 
     if (!server || owner_return(&j->owner, err))
         return NULL;
-    rc = id_token_read(j->args, &j->id_token, err);
+    rc = j->read_id_token(j->args, &j->id_token, err);
     if (owner_become(&j->owner, err) || (rc && err->code != ERR_IO)) {
         j->server_until_ms = 0;
         return NULL;
@@ -764,12 +764,6 @@ static bool has_conflict(const struct args *a)
         fprintf(stderr, "weft: give only one of TOKEN, --token-file and --bundle\n");
         return true;
     }
-    if (args_has(a, "provider") != id_token_is_given(a)) {
-        fprintf(stderr, "weft: --provider goes together with --id-token-command or --id-token-file\n");
-        return true;
-    }
-    if (args_has(a, "bundle") && args_refuse(a, "provider", "with --bundle"))
-        return true;
     if (!args_has(a, "gateway") && args_refuse(a, "gateway-name", "without --gateway"))
         return true;
     return !uses_services(a) && args_refuse(a, "config-dir", "without --service");
@@ -925,7 +919,12 @@ static int run(const struct args *a, struct join *j, struct err *err)
 
 int join_run(const struct args *a)
 {
-    struct join j = {.args = a, .provider = args_text(a, "provider", NULL)};
+    return join_by_provider(a, NULL, NULL);
+}
+
+int join_by_provider(const struct args *a, const char *provider, join_token_fn *read)
+{
+    struct join j = {.args = a, .provider = provider, .read_id_token = read};
     struct err err;
     int code = EXIT_DONE;
 
@@ -941,7 +940,8 @@ int join_run(const struct args *a)
         code = command_failed(&err);
     agent_member_done(&j.before);
     key_free(j.key);
-    id_token_done(&j.id_token);
+    key_wipe(j.id_token.p, j.id_token.cap);
+    buf_done(&j.id_token);
     key_wipe(&j.token, sizeof(j.token));
     arena_done(&j.arena);
     return j.timed_out ? EXIT_TIMEOUT : code;

@@ -12,14 +12,13 @@
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/state/default_caller.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/unit.h"
 #include "cmd/host/install/installation_files.h"
 #include "cmd/host/leave_question.h"
 #include "cmd/host/member_call.h"
-#include "cmd/modules/grpc/agent/xds.h"
-#include "cmd/modules/workload/agent/jwts.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
@@ -233,14 +232,15 @@ static int delete_all_but_services(const struct leave *l, struct err *err)
 /* Delete the tokens and keys that the agent has given to the users of services. */
 static int delete_credentials(const struct leave *l, struct err *err)
 {
-    static const char *const folders[] = {JWTS_FOLDER, XDS_FILES};
     const char *socket = args_path(l->args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH);
     struct arena a;
     int rc = 0;
 
     arena_init(&a);
-    for (size_t i = 0; i < COUNT(folders) && rc == 0; i++)
-        rc = file_remove_tree(user_folder_beside(socket, folders[i], &a), err);
+    for (const struct cli_module *const *m = cli_modules; *m && rc == 0; m++) {
+        if ((*m)->credentials_folder)
+            rc = file_remove_tree(user_folder_beside(socket, (*m)->credentials_folder, &a), err);
+    }
     arena_done(&a);
     return rc;
 }

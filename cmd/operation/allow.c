@@ -1,7 +1,6 @@
 #include "cmd/operation/allow.h"
 
-#include "cmd/cli/get_pages.h"
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "cmd/operation/allow_parts.h"
 #include "cmd/operation/allow_plan.h"
 #include "cmd/operation/allow_rules.h"
@@ -26,12 +25,13 @@ static int find_service(struct allow *x)
     const char *why = NULL;
     int code;
 
-    if (strchr(x->args->rest[1], ':')) {
-        tell(x->args, TELL_ERROR, "%s: leave out the port; the caller is allowed at all ports",
-             x->args->rest[1]);
+    if (strchr(x->options->service, ':')) {
+        tell(x->user, TELL_ERROR, "%s: leave out the port; the caller is allowed at all ports",
+             x->options->service);
         return EXIT_USAGE;
     }
-    code = service_require(x->call, str_from(x->args->rest[1]), false, &x->service);
+    code =
+        service_require(x->call, str_from(x->options->service), x->options->ns, false, &x->service);
     if (code >= 0)
         return code;
     x->service_name = service_label(&x->call->arena, x->service);
@@ -40,7 +40,7 @@ static int find_service(struct allow *x)
     else if (str_has(node_text(x->service, "name"), '.'))
         why = "is a host of a ServiceEntry; write its AuthorizationPolicy by hand";
     if (why)
-        tell(x->args, TELL_ERROR, "%.*s %s", STR_ARG(x->service_name), why);
+        tell(x->user, TELL_ERROR, "%.*s %s", STR_ARG(x->service_name), why);
     return why ? EXIT_REFUSED : -1;
 }
 
@@ -61,7 +61,7 @@ static int fetch_policy(struct allow *x, struct str name, struct node **out)
     struct err err;
 
     if (get_policy(c, node_text(x->service, "namespace"), name, &err))
-        return tell_failure(x->args, &err);
+        return tell_failure(x->user, &err);
     *out = c->status == 200 ? c->root : NULL;
     return c->status == 200 || c->status == 404 ? -1 : call_refused(c);
 }
@@ -99,11 +99,11 @@ static int create_policy(struct allow *x, struct node **out)
         if (*out)
             continue;
         *out = allow_plan_new(node_text(x->service, "namespace"), name, service, a);
-        if (!args_has(x->args, "expect-revision"))
+        if (!x->options->order.expect_revision)
             get_add_query(&x->order.path, "expectRevision", node_text(x->service, "revision"));
         return -1;
     }
-    tell(x->args, TELL_ERROR,
+    tell(x->user, TELL_ERROR,
          "the policies %.*s and %.*s-callers exist, but have another purpose or an "
          "owner; add the caller with weft edit",
          STR_ARG(service), STR_ARG(service));
@@ -156,7 +156,7 @@ static int plan_removal(struct allow *x)
         if (has_changed)
             node_append(x->changed, node_copy(&x->call->arena, policy));
         if (has_changed && owner.n)
-            tell(x->args, TELL_WARNING,
+            tell(x->user, TELL_WARNING,
                  "the policy %.*s belongs to %.*s; remove the caller there "
                  "too, or the next apply brings it back",
                  STR_ARG(name), STR_ARG(owner));
@@ -187,18 +187,18 @@ static int check_other_callers(struct allow *x, const struct node *preview)
         allow_warn_of_use(x);
     if (!is_first_policy(x))
         return -1;
-    tell(x->args, TELL_FACT, "this is the first policy of %.*s, so all other callers are refused",
+    tell(x->user, TELL_FACT, "this is the first policy of %.*s, so all other callers are refused",
          STR_ARG(x->service_name));
     for (const struct node *n = x->others->first; n; n = n->next)
-        tell(x->args, TELL_FACT, "this would refuse %s, which has called it",
+        tell(x->user, TELL_FACT, "this would refuse %s, which has called it",
              str_cstr(arena_str(
                  &x->call->arena,
                  service_name_identity(x->call, n->text, node_text(x->service, "trustDomain")))));
     if (!x->knows_others)
-        tell(x->args, TELL_FACT, "this credential may not see who has called it");
-    if ((!has_others && reset == 0) || args_has(x->args, "force") || args_has(x->args, "dry-run"))
+        tell(x->user, TELL_FACT, "this credential may not see who has called it");
+    if ((!has_others && reset == 0) || x->options->forces || x->options->order.is_dry_run)
         return -1;
-    tell(x->args, TELL_ERROR, "nothing was changed; %s",
+    tell(x->user, TELL_ERROR, "nothing was changed; %s",
          x->others->count ? "add --keep to allow these callers too, or --force to refuse them"
          : has_others     ? "add --force to refuse its other callers"
                       : "restart the programs whose connections would be reset, or add --force");
@@ -219,7 +219,7 @@ static int preview(struct allow *x)
     buf_add(&o->path, path);
     if (code >= 0)
         return code;
-    if (!args_has(x->args, "dry-run"))
+    if (!x->options->order.is_dry_run)
         x->front->show_preview(o);
     return check_other_callers(x, x->call->root);
 }
@@ -277,7 +277,7 @@ static int check_other_policies(struct allow *x)
         if ((!allows && !denies) || node_is_true(n, "dryRun"))
             continue;
         if (get_policy(c, node_text(n, "namespace"), node_text(n, "name"), &err))
-            return tell_failure(x->args, &err);
+            return tell_failure(x->user, &err);
         if (c->status != 200) /* 404: the removal has deleted it */
             unread = allows && c->status != 404 ? n : unread;
         else if (denies && holds_for_caller(x, c->root, true, allow_rules_refuse_all))
@@ -286,15 +286,15 @@ static int check_other_policies(struct allow *x)
             admitting = n;
     }
     if (admitting)
-        return tell_error(x->args, EXIT_FINDINGS,
+        return tell_error(x->user, EXIT_FINDINGS,
                           "%s is still allowed by AuthorizationPolicy %.*s, at least for some "
                           "calls; exclude the caller there with weft edit",
-                          x->args->rest[0], STR_ARG(service_label(&c->arena, admitting)));
+                          x->options->caller, STR_ARG(service_label(&c->arena, admitting)));
     if (unread)
-        return tell_error(x->args, EXIT_FINDINGS,
+        return tell_error(x->user, EXIT_FINDINGS,
                           "%s may still be allowed by AuthorizationPolicy %.*s, which this "
                           "credential cannot read; have an administrator repeat the command",
-                          x->args->rest[0], STR_ARG(service_label(&c->arena, unread)));
+                          x->options->caller, STR_ARG(service_label(&c->arena, unread)));
     return EXIT_DONE;
 }
 
@@ -307,7 +307,7 @@ static int check_effect(struct allow *x)
 
     if (x->removes && !node_is_true(x->service, "hasAllowPolicy") &&
         !node_is_true(verdict, "refuses")) {
-        tell(x->args, TELL_ERROR,
+        tell(x->user, TELL_ERROR,
              "%.*s has no ALLOW policy, so every member may call it; weft policy "
              "suggest %.*s writes one",
              STR_ARG(x->service_name), STR_ARG(x->service_name));
@@ -316,13 +316,13 @@ static int check_effect(struct allow *x)
     if (!verdict || node_is_true(verdict, "refuses") == x->removes)
         return x->removes ? check_other_policies(x) : EXIT_DONE;
     if (x->removes && !allow_has_principal(x, identity))
-        return tell_error(x->args, EXIT_FINDINGS,
+        return tell_error(x->user, EXIT_FINDINGS,
                           "%s is still allowed, because it calls as %.*s; for all that do so: weft "
                           "allow %.*s %.*s --remove",
-                          x->args->rest[0], STR_ARG(node_text(answer, "caller")),
+                          x->options->caller, STR_ARG(node_text(answer, "caller")),
                           STR_ARG(node_text(answer, "caller")), STR_ARG(x->service_name));
-    return tell_error(x->args, EXIT_FINDINGS, "%s is still %s%s%.*s; see weft explain %.*s %.*s",
-                      x->args->rest[0], x->removes ? "allowed" : "refused",
+    return tell_error(x->user, EXIT_FINDINGS, "%s is still %s%s%.*s; see weft explain %.*s %.*s",
+                      x->options->caller, x->removes ? "allowed" : "refused",
                       document.n ? " by " : "", STR_ARG(document), STR_ARG(x->caller_name),
                       STR_ARG(x->service_name));
 }
@@ -339,9 +339,9 @@ static int wait_for_policies(const struct allow *x)
     for (const struct node *n = node_first(x->service, "instances"); n; n = n->next)
         node_append(hosts, node_string(a, node_text(n, "host")));
     node_set(change, STR("revision"), node_number(a, (int64_t)revision));
-    if (x->args->delegate) /* the command has always succeeded here while a host was away */
+    if (x->front->is_of_server) /* the command has always succeeded here while a host was away */
         node_set(change, STR("hosts"), hosts);
-    return change_wait_for_part(x->args, change, x->order.wait_ms, true);
+    return change_wait_for_part(x->user, change, x->options->order.wait_ms, true);
 }
 
 /* A caller that an unconfirmed revision has removed may come back. Returns -1, or an exit code. */
@@ -357,9 +357,9 @@ static int check_confirmed(const struct allow *x)
                       arena_printf(&c->arena, "/v1/revisions/%.*s?from=%.*s", STR_ARG(revision),
                                    STR_ARG(revision)),
                       "application/json", NULL, STR_NONE, &err))
-            return tell_failure(x->args, &err);
+            return tell_failure(x->user, &err);
         if (c->status == 200 && node_get(c->root, STR("confirmBy")))
-            return tell_error(x->args, EXIT_CONFLICT,
+            return tell_error(x->user, EXIT_CONFLICT,
                               "the policy does not name the caller now, but its revision %.*s "
                               "awaits confirmation: weft confirm %.*s, or weft revert %.*s and "
                               "repeat this",
@@ -372,19 +372,19 @@ static int report_no_change(const struct allow *x)
 {
     struct arena *a = &x->call->arena;
     struct node *result = node_new(a, NODE_MAP);
-    int code = change_check_hold(x->args, x->service);
+    int code = change_check_hold(x->user, x->service);
 
-    if (code < 0 && x->removes && !args_has(x->args, "confirm"))
+    if (code < 0 && x->removes && !x->options->order.confirm)
         code = check_confirmed(x);
     if (code >= 0)
         return code;
     node_set(result, STR("revision"), node_number(a, (int64_t)node_uint(x->service, "revision")));
     node_set(result, STR("results"), node_new(a, NODE_LIST));
-    tell(x->args, TELL_RESULT, "nothing changed: %s",
+    tell(x->user, TELL_RESULT, "nothing changed: %s",
          x->removes ? "no policy of this service alone names the caller"
                     : "the policy names the caller already");
-    x->front->show_no_change(x->args, result);
-    return x->order.wait_ms && x->policies->first ? wait_for_policies(x) : EXIT_DONE;
+    x->front->show_no_change(x->call, result);
+    return x->options->order.wait_ms && x->policies->first ? wait_for_policies(x) : EXIT_DONE;
 }
 
 /* Has the removal emptied the policy that this command made beside another? Left in place, it would
@@ -415,28 +415,43 @@ static int apply_changes(struct allow *x)
     json_cstr(&w, "kind", "List");
     json_node(&w, "items", x->changed);
     json_end(&w);
-    if (!args_has(x->args, "message"))
+    if (!x->options->order.message)
         get_add_query(&x->order.path, "message",
                       arena_printf(&x->call->arena, "%s %s to call %.*s",
-                                   x->removes ? "no longer allow" : "allow", x->args->rest[0],
+                                   x->removes ? "no longer allow" : "allow", x->options->caller,
                                    STR_ARG(x->service_name)));
     x->deletes = empties_second_policy(x);
     if (x->deletes)
         get_add_query(&x->order.path, "delete", STR("true"));
-    if (x->deletes && !args_has(x->args, "expect-revision"))
+    if (x->deletes && !x->options->order.expect_revision)
         get_add_query(&x->order.path, "expectRevision", node_text(x->service, "revision"));
     code = preview(x);
     return code < 0 ? order_send(&x->order, x->front->show_change) : code;
 }
 
-/* `*revision` becomes that which the attempt has read, if the server has refused it as outdated. */
-static int attempt(const struct args *a, const struct allow_front *front, uint64_t *revision)
+/* Say that the options for a first policy have no effect. Returns whether one is set. */
+static bool tell_unused(const struct api_user *user, const struct allow_options *options,
+                        enum tell_kind kind, const char *where)
 {
-    struct allow x = {
-        .args = a, .front = front, .call = &x.order.call, .removes = args_has(a, "remove")};
+    if (options->keeps)
+        tell(user, kind, "--keep has no effect %s", where);
+    if (options->forces)
+        tell(user, kind, "--force has no effect %s", where);
+    return options->keeps || options->forces;
+}
+
+/* `*revision` becomes that which the attempt has read, if the server has refused it as outdated. */
+static int attempt(const struct api_user *user, const struct allow_options *options,
+                   const struct allow_front *front, uint64_t *revision)
+{
+    struct allow x = {.user = user,
+                      .options = options,
+                      .front = front,
+                      .call = &x.order.call,
+                      .removes = options->removes};
     int code;
 
-    order_init(&x.order, a, "POST");
+    order_init(&x.order, user, "POST");
     x.order.type = "application/json";
     x.order.is_of_part = true;
     x.principals = node_new(&x.call->arena, NODE_LIST);
@@ -445,7 +460,7 @@ static int attempt(const struct args *a, const struct allow_front *front, uint64
     x.changed = node_new(&x.call->arena, NODE_LIST);
     buf_adds(&x.order.path, "/v1/apply");
     get_add_query(&x.order.path, "file", STR(ALLOW_FILE));
-    code = order_read_flags(&x.order);
+    code = order_set_options(&x.order, &options->order);
     if (code < 0)
         code = find_service(&x);
     if (code < 0)
@@ -453,14 +468,14 @@ static int attempt(const struct args *a, const struct allow_front *front, uint64
     if (code < 0 && is_first_policy(&x))
         allow_find_others(&x);
     else if (code < 0)
-        args_warn(a, "keep force", "on a service that has a policy");
+        (void)tell_unused(user, options, TELL_WARNING, "on a service that has a policy");
     if (code < 0)
         code = fetch_policies(&x);
     if (code < 0)
         code = x.removes ? plan_removal(&x) : plan_addition(&x);
     if (code < 0)
         code = x.changed->count ? apply_changes(&x) : report_no_change(&x);
-    if (code == EXIT_DONE && !(args_has(a, "dry-run") && x.changed->count))
+    if (code == EXIT_DONE && !(options->order.is_dry_run && x.changed->count))
         code = check_effect(&x);
     if (code == EXIT_CONFLICT && (x.call->status == 409 || x.call->status == 412))
         *revision = node_uint(x.service, "revision");
@@ -468,20 +483,21 @@ static int attempt(const struct args *a, const struct allow_front *front, uint64
 }
 
 /* The change does not depend on what others have changed meanwhile, so it is made again. */
-int allow_change(const struct args *a, const struct allow_front *front)
+int allow_change(const struct api_user *user, const struct allow_options *options,
+                 const struct allow_front *front)
 {
     uint64_t before = UINT64_MAX;
 
-    if (args_has(a, "remove") && args_refuse(a, "force keep", "with --remove"))
+    if (options->removes && tell_unused(user, options, TELL_ERROR, "with --remove"))
         return EXIT_USAGE;
     for (int i = 1;; i++) {
         uint64_t revision = before;
-        const int code = attempt(a, front, &revision);
+        const int code = attempt(user, options, front, &revision);
 
-        if (revision == before || i == TRIES || args_has(a, "expect-revision"))
+        if (revision == before || i == TRIES || options->order.expect_revision)
             return code;
-        tell_retry(a);
-        if (!call_pause(a, (int64_t)(random_u64() % PAUSE_MS))) /* each waits for another time */
+        tell_retry(user);
+        if (!call_pause(user, (int64_t)(random_u64() % PAUSE_MS))) /* each waits for another time */
             return code;
         before = revision;
     }

@@ -1,8 +1,7 @@
 /* Which identities the caller of weft allow stands for, and who else calls the service. */
 #include "cmd/operation/allow_parts.h"
 
-#include "cmd/cli/get_pages.h"
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "cmd/operation/secure_policy.h"
 #include "cmd/operation/service_lookup.h"
 #include "mesh/base/addr.h"
@@ -79,7 +78,7 @@ static void add_account(struct allow *x, struct str ns, struct str account)
 /* A service without instances has had the account of its name, unless it chose another. */
 static void assume_account(struct allow *x, struct str name)
 {
-    struct str ns = str_from(args_text(x->args, "namespace", "default"));
+    struct str ns = str_from(x->options->ns);
 
     (void)str_cut(&name, '/', &ns); /* the namespace is optional */
     add_account(x, ns, name);
@@ -140,15 +139,15 @@ static void add_host(struct allow *x, const struct node *host)
 /* The name of a gateway's host is easily taken for that of the gateway. */
 static int refuse_gateway_host(struct allow *x, const struct node *host)
 {
-    const char *name = x->args->rest[0];
+    const char *name = x->options->caller;
 
     for (const struct node *n = node_first(host, "services"); n; n = n->next) {
         const struct node *service;
 
-        if (service_lookup(x->call, n->text, &service) >= 0 ||
+        if (service_lookup(x->call, n->text, x->options->ns, &service) >= 0 ||
             !node_is_true(node_first(service, "instances"), "gateway"))
             continue;
-        tell(x->args, TELL_ERROR,
+        tell(x->user, TELL_ERROR,
              "%s is a host; for its gateway, run weft allow %.*s %.*s; for its "
              "other programs, write " AS_HOST "%s",
              name, STR_ARG(n->text), STR_ARG(x->service_name), name);
@@ -165,22 +164,22 @@ static int refuse_other_identity(struct allow *x)
 
     if (identity.n == 0 || allow_has_principal(x, identity))
         return -1;
-    if (str_starts(str_from(x->args->rest[0]), STR(AS_HOST))) {
-        tell(x->args, TELL_ERROR,
+    if (str_starts(str_from(x->options->caller), STR(AS_HOST))) {
+        tell(x->user, TELL_ERROR,
              "nothing was changed, because the programs of %s call as the service %.*s; "
              "to give a job its own identity, add a service JOB with the key run_as or unit "
              "there (weft service add), and run weft allow JOB %.*s",
-             x->args->rest[0], STR_ARG(as), STR_ARG(x->service_name));
+             x->options->caller, STR_ARG(as), STR_ARG(x->service_name));
         return EXIT_REFUSED;
     }
-    tell(x->args, TELL_ERROR,
+    tell(x->user, TELL_ERROR,
          "nothing was changed, because programs on the host %.*s identify themselves as "
          "%.*s, so a rule for %s would not match them; to allow them all, run weft allow %.*s "
          "%.*s",
-         STR_ARG(node_text(answer, "host")), STR_ARG(as), x->args->rest[0], STR_ARG(as),
+         STR_ARG(node_text(answer, "host")), STR_ARG(as), x->options->caller, STR_ARG(as),
          STR_ARG(x->service_name));
     if (str_starts(as, STR(AS_HOST)))
-        tell(x->args, TELL_ERROR,
+        tell(x->user, TELL_ERROR,
              "to give the service an identity of its own, set "
              "default_caller = true or run_as for it");
     return EXIT_REFUSED;
@@ -189,9 +188,9 @@ static int refuse_other_identity(struct allow *x)
 static int refuse_unknown(struct allow *x, struct str name)
 {
     const struct node *none;
-    const int code = service_require(x->call, name, false, &none);
+    const int code = service_require(x->call, name, x->options->ns, false, &none);
 
-    tell(x->args, TELL_ERROR, "nor is there such a host; weft get hosts lists them");
+    tell(x->user, TELL_ERROR, "nor is there such a host; weft get hosts lists them");
     return code < 0 ? EXIT_NOT_FOUND : code;
 }
 
@@ -205,7 +204,7 @@ static bool is_principal(struct str name)
 
 int allow_find_caller(struct allow *x)
 {
-    struct str name = str_from(x->args->rest[0]);
+    struct str name = str_from(x->options->caller);
     const bool is_host = str_starts(name, STR(AS_HOST));
     const struct node *service = NULL, *host;
     struct cidr block;
@@ -217,7 +216,7 @@ int allow_find_caller(struct allow *x)
     }
     if (is_host)
         name = str_sub(name, strlen(AS_HOST), name.n);
-    code = is_host ? -1 : service_lookup(x->call, name, &service);
+    code = is_host ? -1 : service_lookup(x->call, name, x->options->ns, &service);
     if (code >= 0)
         return code;
     x->caller_name = name;
@@ -237,7 +236,7 @@ int allow_find_caller(struct allow *x)
     if (code < 0)
         code = refuse_other_identity(x);
     if (code < 0 && host)
-        tell(x->args, TELL_NOTE,
+        tell(x->user, TELL_NOTE,
              "a host that joins anew gets another identity, and must be "
              "allowed again");
     return code;
@@ -251,7 +250,7 @@ static void add_other(struct allow *x, struct str id)
 
     while (n && !str_eq(n->text, id))
         n = n->next;
-    if (args_has(x->args, "keep"))
+    if (x->options->keeps)
         add_principal(x, id);
     else if (!n && !allow_has_principal(x, id))
         node_append(x->others, node_string(&x->call->arena, id));
@@ -288,8 +287,8 @@ void allow_warn_of_use(struct allow *x)
     while (n && !allow_has_principal(x, n->text))
         n = n->next;
     if (n)
-        tell(x->args, TELL_WARNING, "%s has called %.*s; its open connections are closed",
-             x->args->rest[0], STR_ARG(x->service_name));
+        tell(x->user, TELL_WARNING, "%s has called %.*s; its open connections are closed",
+             x->options->caller, STR_ARG(x->service_name));
 }
 
 /* It is not known which program of a host has called in plaintext, so all its identities are added.
@@ -316,7 +315,7 @@ static void add_addresses(struct allow *x, const struct node *first)
     for (const struct node *n = first; n; n = n->next) {
         struct cidr block;
 
-        if (args_has(x->args, "keep") && node_is_true(n, "nextIsMutual") &&
+        if (x->options->keeps && node_is_true(n, "nextIsMutual") &&
             add_identities(x, node_text(n, "host")))
             continue;
         if (cidr_parse(node_text(n, "address"), &block))

@@ -7,7 +7,8 @@
 struct allow {
     struct order order;
     struct call *call; /* of the order; its arena has everything below */
-    const struct args *args;
+    const struct api_user *user;
+    const struct allow_options *options;
     const struct allow_front *front;
     bool removes;
     const struct node *service; /* its description */

@@ -1,17 +1,13 @@
 #include "cmd/operation/change_order.h"
 
-#include "cmd/cli/get_pages.h"
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "cmd/operation/change_wait.h"
-#include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 
-#define WAIT_DEFAULT "2m"
-
-void order_init(struct order *o, const struct args *a, const char *method)
+void order_init(struct order *o, const struct api_user *user, const char *method)
 {
     *o = (struct order){.method = method, .type = FILES_TYPE};
-    call_init(&o->call, a);
+    call_init_for(&o->call, user);
     buf_init(&o->path, GET_PATH_BYTES);
     buf_init(&o->body, (size_t)LIMIT_APPLY_BYTES * 2);
 }
@@ -23,42 +19,27 @@ int order_done(struct order *o, int code)
     return call_done(&o->call, code);
 }
 
-int order_read_flags(struct order *o)
+static void add_parameter(struct order *o, const char *name, const char *value)
 {
-    static const struct {
-        const char *flag, *parameter;
-        bool is_switch;
-    } passed[] = {
-        {"dry-run", "dryRun", true},
-        {"message", "message", false},
-        {"expect-revision", "expectRevision", false},
-        {"confirm", "confirm", false},
-        {"owner", "owner", false},
-        {"prune", "prune", true},
-        {"take-over", "takeOver", true},
-    };
-    const struct args *a = o->call.args;
-    int64_t ns;
+    if (value && *value)
+        get_add_query(&o->path, name, str_from(value));
+}
 
-    if (!args_wants_json(a, &o->is_json))
-        return EXIT_USAGE;
-    if ((args_has(a, "prune") || args_has(a, "take-over")) && !args_has(a, "owner"))
-        return tell_error(o->call.args, EXIT_USAGE, "--prune and --take-over need --owner NAME");
-    if (args_has(a, "dry-run") && (args_has(a, "wait") || args_has(a, "confirm")))
-        return tell_error(o->call.args, EXIT_USAGE,
+int order_set_options(struct order *o, const struct order_options *options)
+{
+    if ((options->prunes || options->takes_over) && !options->owner)
+        return tell_error(o->call.user, EXIT_USAGE, "--prune and --take-over need --owner NAME");
+    if (options->is_dry_run && (options->wait_ms || options->confirm))
+        return tell_error(o->call.user, EXIT_USAGE,
                           "--dry-run changes nothing, so it takes neither --wait nor --confirm");
-    if (args_has(a, "timeout") && !args_has(a, "wait"))
-        return tell_error(o->call.args, EXIT_USAGE, "--timeout needs --wait");
-    if (!duration_parse(str_from(args_text(a, "timeout", WAIT_DEFAULT)), &ns) || ns < 1000000)
-        return tell_error(o->call.args, EXIT_USAGE, "--timeout is a duration such as 30s");
-    o->wait_ms = args_has(a, "wait") ? ns / 1000000 : 0;
-    for (size_t i = 0; i < COUNT(passed); i++) {
-        const char *value = args_text(a, passed[i].flag, "");
-
-        if (passed[i].is_switch ? args_has(a, passed[i].flag) : *value != '\0')
-            get_add_query(&o->path, passed[i].parameter,
-                          passed[i].is_switch ? STR("true") : str_from(value));
-    }
+    o->options = *options;
+    add_parameter(o, "dryRun", options->is_dry_run ? "true" : NULL);
+    add_parameter(o, "message", options->message);
+    add_parameter(o, "expectRevision", options->expect_revision);
+    add_parameter(o, "confirm", options->confirm);
+    add_parameter(o, "owner", options->owner);
+    add_parameter(o, "prune", options->prunes ? "true" : NULL);
+    add_parameter(o, "takeOver", options->takes_over ? "true" : NULL);
     return -1;
 }
 
@@ -77,20 +58,20 @@ int order_ask_dry_run(struct order *o)
 
 int order_send(struct order *o, order_show_fn *show)
 {
-    const struct args *a = o->call.args;
+    const struct api_user *user = o->call.user;
     int code;
 
-    if (o->wait_ms)
+    if (o->options.wait_ms)
         get_add_query(&o->path, "hosts", STR("away"));
-    code = args_has(a, "dry-run") ? order_ask_dry_run(o) : order_ask(o);
+    code = o->options.is_dry_run ? order_ask_dry_run(o) : order_ask(o);
     if (code >= 0)
         return code;
     show(o);
-    code = change_check_hold(a, o->call.root);
+    code = change_check_hold(user, o->call.root);
     if (code >= 0)
         return code;
-    if (!o->wait_ms)
+    if (!o->options.wait_ms)
         return EXIT_DONE;
-    return (o->is_of_part ? change_wait_for_part : change_wait)(a, o->call.root, o->wait_ms,
-                                                                o->is_json);
+    return (o->is_of_part ? change_wait_for_part : change_wait)(user, o->call.root,
+                                                                o->options.wait_ms, false);
 }

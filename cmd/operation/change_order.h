@@ -1,41 +1,35 @@
-/* Sending a change of documents, for all commands that make one.
+/* Sending a change of documents, for all commands and operations that make one.
  *
- * Flow:      order_init, fill `path`, order_read_flags, fill `body`, order_send, order_done.
+ * Flow:      order_init, fill `path`, order_set_options, fill `body`, order_send, order_done.
  * Errors:    told (tell.h). Except for order_send, -1 means success, and any other
  *            value is an exit code.
  */
 #pragma once
 
-#include "cmd/cli/call.h"
+#include "cmd/common/call.h"
 
 #define FILES_TYPE "application/vnd.weft.files+json"
 
-/* clang-format off */
-#define CHANGE_FLAGS                                                                               \
-    {"dry-run", 0, FLAG_SWITCH, NULL, "Print the difference and its effects, and change nothing."},\
-    {"message", 'm', FLAG_TEXT, "TEXT", "Message for the history."},                               \
-    {"expect-revision", 0, FLAG_TEXT, "N", "Fail if the configuration is not at this revision."},  \
-    {"wait", 0, FLAG_SWITCH, NULL, "Return when all hosts concerned have the change."},            \
-    {"timeout", 0, FLAG_TEXT, "DURATION", "Give up waiting after this time (default 2m)."},        \
-    {"confirm", 0, FLAG_TEXT, "DURATION", "Undo the change unless weft confirm follows in time."}, \
-    JSON_FLAG,                                                                                     \
-    CALL_SOCKET_FLAG
-/* clang-format on */
+/* What all changes may ask for. A text is NULL if it is not given. */
+struct order_options {
+    bool is_dry_run, prunes, takes_over;
+    const char *message, *expect_revision, *confirm, *owner;
+    int64_t wait_ms; /* for the hosts; 0: do not wait */
+};
 
-/* A request for a change, and what the flags that all these commands share ask for. */
+/* A request for a change. */
 struct order {
     struct call call;
     const char *method, *type;
     struct buf path, body;
-    bool is_json;
+    struct order_options options;
     bool is_of_part; /* others may change the rest of its documents meanwhile */
-    int64_t wait_ms; /* 0: do not wait */
 };
 
-void order_init(struct order *o, const struct args *a, const char *method);
+void order_init(struct order *o, const struct api_user *user, const char *method);
 int order_done(struct order *o, int code); /* returns `code` */
-/* Check the flags, and add those for the server to the path. */
-int order_read_flags(struct order *o);
+/* Check the options, and add those for the server to the path. */
+int order_set_options(struct order *o, const struct order_options *options);
 int order_ask(struct order *o);
 /* Ask for the difference and the effects too. The path must have the parameter dryRun. */
 int order_ask_dry_run(struct order *o);

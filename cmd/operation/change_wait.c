@@ -1,7 +1,7 @@
 #include "cmd/operation/change_wait.h"
 
-#include "cmd/cli/screen.h"
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/map.h"
 
 #define POLL_FIRST_MS 50
@@ -11,7 +11,7 @@
 #define HOSTS_SHOWN   20u
 
 struct waiting {
-    const struct args *args;
+    const struct api_user *user;
     int64_t revision, checked; /* the revisions up to `checked` have left the change in place */
     struct map documents;      /* the keys of those of the change */
     struct arena arena;
@@ -37,13 +37,13 @@ size_t change_count(const struct node *answer)
     return count;
 }
 
-int change_check_hold(const struct args *a, const struct node *answer)
+int change_check_hold(const struct api_user *user, const struct node *answer)
 {
     const struct str cause = node_text(answer, "held");
 
     if (cause.n == 0)
         return -1;
-    return tell_error(a, EXIT_REFUSED, "revision %.*s is stored, but reaches no host yet: %.*s",
+    return tell_error(user, EXIT_REFUSED, "revision %.*s is stored, but reaches no host yet: %.*s",
                       STR_ARG(node_text(answer, "revision")), STR_ARG(cause));
 }
 
@@ -110,13 +110,13 @@ static void list_missing(struct waiting *w, const struct call *c)
             continue;
         shown++;
         if (is_refusing(w, n))
-            tell(w->args, TELL_DETAIL, "%.*s: refuses it: %.*s", STR_ARG(name),
+            tell(w->user, TELL_DETAIL, "%.*s: refuses it: %.*s", STR_ARG(name),
                  STR_ARG(node_text(n, "refused")));
         else if (node_is_true(n, "connected"))
-            tell(w->args, TELL_DETAIL, "%.*s: has not answered; it has revision %.*s",
+            tell(w->user, TELL_DETAIL, "%.*s: has not answered; it has revision %.*s",
                  STR_ARG(name), STR_ARG(node_text(n, "revision")));
         else
-            tell(w->args, TELL_DETAIL, "%.*s: not connected since %.*s", STR_ARG(name),
+            tell(w->user, TELL_DETAIL, "%.*s: not connected since %.*s", STR_ARG(name),
                  STR_ARG(node_text(n, "lastSeen")));
     }
 }
@@ -148,19 +148,19 @@ static int report_undone(struct waiting *w, const struct node *later, struct str
         how = STR("undone, because it was not confirmed in time");
     else if (str_eq(action, STR("rollback")))
         how = STR("undone by a rollback");
-    return tell_error(w->args, EXIT_CONFLICT, "revision %lld was %.*s; see weft show %.*s",
+    return tell_error(w->user, EXIT_CONFLICT, "revision %lld was %.*s; see weft show %.*s",
                       (long long)w->revision, STR_ARG(how), STR_ARG(node_text(later, "revision")));
 }
 
 /* A host with a later revision has the change only if no later revision has taken it back.
  * Returns -1 if none has, or an exit code; EXIT_UNREACHABLE comes with `err` and is not printed. */
-static int check_later(struct waiting *w, const struct args *a, struct err *err)
+static int check_later(struct waiting *w, const struct api_user *user, struct err *err)
 {
     for (;; w->checked++) {
         bool is_harmless;
         struct call c;
 
-        call_init(&c, a);
+        call_init_for(&c, user);
         if (call_send(&c, "GET",
                       arena_printf(&c.arena, "/v1/revisions/%lld", (long long)w->checked + 1),
                       "application/json", "application/json", STR_NONE, err))
@@ -195,13 +195,13 @@ static int check_gateways(const struct waiting *w, const struct call *c)
 
         for (const struct node *n = blocked ? blocked->first : NULL; n; n = n->next) {
             if (map_get(&w->documents, node_text(n, "document")) && count++ < HOSTS_SHOWN)
-                tell(w->args, TELL_DETAIL, "%.*s: %.*s: %.*s", STR_ARG(node_text(host, "name")),
+                tell(w->user, TELL_DETAIL, "%.*s: %.*s: %.*s", STR_ARG(node_text(host, "name")),
                      STR_ARG(node_text(n, "document")), STR_ARG(node_text(n, "problem")));
         }
     }
     if (count == 0)
         return EXIT_DONE;
-    tell(c->args, TELL_ERROR,
+    tell(c->user, TELL_ERROR,
          "revision %lld is stored, but a gateway cannot listen on its port; stop the "
          "program that holds it, or choose another port",
          (long long)w->revision);
@@ -214,7 +214,7 @@ static void warn_of_unsaved(const struct call *c)
 
     for (const struct node *n = first_host(c); n; n = n->next) {
         if (node_is_true(n, "unsaved") && count++ < HOSTS_SHOWN)
-            tell(c->args, TELL_WARNING,
+            tell(c->user, TELL_WARNING,
                  "host %.*s cannot write its configuration, so after a reboot "
                  "without a server it would serve an older one; see weft status",
                  STR_ARG(node_text(n, "name")));
@@ -229,14 +229,14 @@ static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool 
     int rc = call_send(c, "GET", STR("/v1/hosts"), "application/json", "application/json", STR_NONE,
                        &err);
 
-    tell_progress(c->args, STR_NONE);
+    tell_progress(c->user, STR_NONE);
     if (rc)
-        return is_last ? tell_failure(c->args, &err) : -1;
+        return is_last ? tell_failure(c->user, &err) : -1;
     if (c->status != 200)
         return call_refused(c);
-    rc = w->documents.count > 0 ? check_later(w, c->args, &err) : -1;
+    rc = w->documents.count > 0 ? check_later(w, c->user, &err) : -1;
     if (rc == EXIT_UNREACHABLE)
-        return is_last ? tell_failure(c->args, &err) : -1;
+        return is_last ? tell_failure(c->user, &err) : -1;
     if (rc >= 0)
         return rc;
     count_hosts(w, c);
@@ -246,32 +246,32 @@ static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool 
     }
     if (is_last || (w->refusing == w->missing && waited_ms >= REFUSAL_MS)) {
         list_missing(w, c);
-        tell(c->args, TELL_ERROR,
+        tell(c->user, TELL_ERROR,
              "revision %lld is stored, but %zu host%s not have it; see weft status",
              (long long)w->revision, w->missing, w->missing == 1 ? " does" : "s do");
         return w->refusing == w->missing ? EXIT_REFUSED : EXIT_TIMEOUT;
     }
-    if (!w->has_named && !c->args->delegate && waited_ms >= SILENCE_MS && has_absent_host(w, c)) {
-        tell(c->args, TELL_FACT, "still waiting for:");
+    if (!w->has_named && c->user->progress && waited_ms >= SILENCE_MS && has_absent_host(w, c)) {
+        tell(c->user, TELL_FACT, "still waiting for:");
         list_missing(w, c);
         w->has_named = true;
     }
-    tell_progress(c->args,
+    tell_progress(c->user,
                   arena_printf(&c->arena, "waiting: %zu of %zu hosts have revision %lld (%lld s)",
                                w->done.count, w->done.count + w->missing, (long long)w->revision,
                                (long long)waited_ms / 1000));
     return -1;
 }
 
-static int wait_for(const struct args *a, const struct node *answer, int64_t timeout_ms,
+static int wait_for(const struct api_user *user, const struct node *answer, int64_t timeout_ms,
                     bool is_quiet, bool is_of_part)
 {
     const struct node *hosts = node_get(answer, STR("hosts"));
     /* When a command is repeated, it is not known whom its first run concerned. */
-    struct waiting w = {.args = a,
+    struct waiting w = {.user = user,
                         .concerns_all = change_count(answer) == 0 && !is_of_part,
                         .is_of_part = is_of_part};
-    int64_t start_ms = screen_now_ms(), pause_ms = POLL_FIRST_MS;
+    int64_t start_ms = clock_running_ms(), pause_ms = POLL_FIRST_MS;
     int code = -1;
 
     if (!str_int(node_text(answer, "revision"), 0, INT64_MAX, &w.revision))
@@ -286,17 +286,17 @@ static int wait_for(const struct args *a, const struct node *answer, int64_t tim
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next)
         map_put(&w.concerned, n->text, &w);
     while (code < 0) {
-        int64_t waited_ms = screen_now_ms() - start_ms;
+        int64_t waited_ms = clock_running_ms() - start_ms;
         struct call c;
 
-        call_init(&c, a);
+        call_init_for(&c, user);
         code = call_done(&c, poll_once(&w, &c, waited_ms, waited_ms >= timeout_ms));
-        if (code < 0 && !call_pause(a, MIN(pause_ms, timeout_ms - waited_ms)))
+        if (code < 0 && !call_pause(user, MIN(pause_ms, timeout_ms - waited_ms)))
             code = EXIT_TIMEOUT;
         pause_ms = MIN(pause_ms * 3 / 2, POLL_MAX_MS);
     }
     if (code == EXIT_DONE && !is_quiet)
-        tell(a, TELL_RESULT, "all hosts concerned have revision %lld", (long long)w.revision);
+        tell(user, TELL_RESULT, "all hosts concerned have revision %lld", (long long)w.revision);
     map_done(&w.concerned);
     map_done(&w.done);
     map_done(&w.documents);
@@ -304,13 +304,14 @@ static int wait_for(const struct args *a, const struct node *answer, int64_t tim
     return code;
 }
 
-int change_wait(const struct args *a, const struct node *answer, int64_t timeout_ms, bool is_quiet)
+int change_wait(const struct api_user *user, const struct node *answer, int64_t timeout_ms,
+                bool is_quiet)
 {
-    return wait_for(a, answer, timeout_ms, is_quiet, false);
+    return wait_for(user, answer, timeout_ms, is_quiet, false);
 }
 
-int change_wait_for_part(const struct args *a, const struct node *answer, int64_t timeout_ms,
+int change_wait_for_part(const struct api_user *user, const struct node *answer, int64_t timeout_ms,
                          bool is_quiet)
 {
-    return wait_for(a, answer, timeout_ms, is_quiet, true);
+    return wait_for(user, answer, timeout_ms, is_quiet, true);
 }

@@ -1,6 +1,6 @@
 #include "cmd/operation/secure_policy.h"
 
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 
@@ -86,7 +86,7 @@ static bool allows_plaintext(const struct node *mtls)
 /* `port` is empty for all ports. */
 static void warn_of_exception(struct secure_target *t, const struct node *document, struct str port)
 {
-    tell(t->args, TELL_WARNING,
+    tell(t->user, TELL_WARNING,
          "PeerAuthentication %.*s/%.*s takes precedence and allows plaintext%s%.*s; "
          "change or delete it",
          STR_ARG(node_text(document, "metadata.namespace")),
@@ -119,11 +119,11 @@ static void find_exceptions(const struct node *items, struct secure_target *t)
 
 int secure_prepare(struct secure_target *t, struct buf *body)
 {
-    const struct args *a = t->args;
+    const struct api_user *user = t->user;
     struct call c;
     int code = -1;
 
-    call_init(&c, a);
+    call_init_for(&c, user);
     if (t->is_mesh) {
         code = call_ask(&c, "GET", STR("/v1/status"), "application/json", "application/json",
                         STR_NONE);
@@ -133,7 +133,7 @@ int secure_prepare(struct secure_target *t, struct buf *body)
     if (code < 0) {
         struct call all;
 
-        call_init(&all, a);
+        call_init_for(&all, user);
         code = call_ask(&all, "GET", STR("/v1/peerauthentications"), "application/json",
                         "application/json", STR_NONE);
         if (code < 0) {

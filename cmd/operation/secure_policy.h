@@ -4,13 +4,13 @@
  */
 #pragma once
 
-#include "cmd/cli/call.h"
+#include "cmd/common/call.h"
 
 #define SECURE_WAIT_MS 120000
 
 /* The scope of the policy: the mesh, a namespace, a service, or a port of it. */
 struct secure_target {
-    const struct args *args;
+    const struct api_user *user;
     struct str ns, service, port;
     bool is_mesh;
     size_t exceptions; /* policies in this scope that go on allowing plaintext */

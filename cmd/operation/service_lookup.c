@@ -2,8 +2,7 @@
 
 #include <ctype.h>
 
-#include "cmd/cli/get_pages.h"
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/identity.h"
@@ -32,15 +31,15 @@ static int fetch(struct call *c, struct str ns, struct str name, const struct no
     rc = call_send(c, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &err);
     buf_done(&path);
     if (rc)
-        return tell_failure(c->args, &err);
+        return tell_failure(c->user, &err);
     if (c->status == 200)
         *out = c->root;
     return c->status == 200 || c->status == 404 ? -1 : call_refused(c);
 }
 
-int service_lookup(struct call *c, struct str name, const struct node **out)
+int service_lookup(struct call *c, struct str name, const char *usual_ns, const struct node **out)
 {
-    struct str ns = str_from(args_text(c->args, "namespace", "default")), first, second;
+    struct str ns = str_from(usual_ns ? usual_ns : "default"), first, second;
     const struct str whole = name;
     const bool has_namespace = str_cut(&name, '/', &ns);
     int code = fetch(c, ns, name, out);
@@ -83,17 +82,18 @@ static const struct node *find_namesakes(struct call *c, struct missing_service 
     return found;
 }
 
-int service_require(struct call *c, struct str name, bool may_guess, const struct node **out)
+int service_require(struct call *c, struct str name, const char *ns, bool may_guess,
+                    const struct node **out)
 {
     struct missing_service missing = {.arena = &c->arena, .name = name};
     const struct node *others;
     struct str advice = STR_NONE;
-    int code = service_lookup(c, name, out);
+    int code = service_lookup(c, name, ns, out);
 
     if (code >= 0 || *out)
         return code;
     others = find_namesakes(c, &missing);
-    if (others->count == 1 && may_guess && !args_has(c->args, "namespace"))
+    if (others->count == 1 && may_guess)
         code =
             fetch(c, node_text(others->first, "namespace"), node_text(others->first, "name"), out);
     if (code >= 0 || *out)
@@ -102,11 +102,11 @@ int service_require(struct call *c, struct str name, bool may_guess, const struc
         advice = arena_printf(&c->arena, "%.*s%s%.*s", STR_ARG(advice), advice.n ? " or " : "",
                               STR_ARG(service_label(&c->arena, n)));
     if (advice.n > 0)
-        return tell_error(c->args, EXIT_NOT_FOUND,
+        return tell_error(c->user, EXIT_NOT_FOUND,
                           "there is no service %.*s in this namespace; write %.*s", STR_ARG(name),
                           STR_ARG(advice));
     advice = missing_service_text(&missing, STR_NONE);
-    return tell_error(c->args, EXIT_NOT_FOUND, "%.*s", STR_ARG(advice));
+    return tell_error(c->user, EXIT_NOT_FOUND, "%.*s", STR_ARG(advice));
 }
 
 struct str service_name_identity(struct call *c, struct str identity, struct str trust_domain)

@@ -4,17 +4,18 @@
  */
 #pragma once
 
-#include "cmd/cli/call.h"
+#include "cmd/common/call.h"
 
 #define SERVICE_HOST_GONE " (a host that is gone)" /* ends the name of such an identity */
 
-/* `name` is NAME, NAMESPACE/NAME, NAME.NAMESPACE or a full host name; --namespace gives the
- * default. Returns -1, with *out NULL if there is no such service, or an exit code after printing
- * an error. */
-int service_lookup(struct call *c, struct str name, const struct node **out);
+/* `name` is NAME, NAMESPACE/NAME, NAME.NAMESPACE or a full host name; `usual_ns` is the default,
+ * unless it is NULL. Returns -1, with *out NULL if there is no such service, or an exit code after
+ * telling an error. */
+int service_lookup(struct call *c, struct str name, const char *usual_ns, const struct node **out);
 /* The same, but an absent service is an error, which suggests others. With
  * `may_guess`, a name without a namespace stands for the only such service of the mesh. */
-int service_require(struct call *c, struct str name, bool may_guess, const struct node **out);
+int service_require(struct call *c, struct str name, const char *ns, bool may_guess,
+                    const struct node **out);
 /* NAMESPACE/NAME of a description. */
 struct str service_label(struct arena *a, const struct node *service);
 /* Shorten an identity or principal for people: "host:NAME", "NAMESPACE/ACCOUNT", or as it is. */

@@ -4,7 +4,7 @@
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
-#include "cmd/cli/drain_warning.h"
+#include "cmd/common/drain_warning.h"
 #include "mesh/expr/match.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/destination_rule.h"

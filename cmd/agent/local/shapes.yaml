@@ -1,4 +1,4 @@
-# The requests and responses of the agent's pages, in the notation of cmd/cli/shapes.yaml. The table
+# The requests and responses of the agent's pages, in the notation of cmd/common/shapes.yaml. The table
 # in admin.c has the paths and their descriptions, and page_input.c what a change takes.
 
 (info):

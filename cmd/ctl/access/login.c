@@ -1,4 +1,6 @@
 /* weft login, logout, whoami and context: using a server from another machine. */
+#include "cmd/ctl/access/login.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,15 +13,11 @@
 #include "cmd/cli/secret_input.h"
 #include "cmd/cli/table.h"
 #include "cmd/cli/token_file.h"
-#include "cmd/modules/providers/cli/id_token.h"
-#include "cmd/modules/providers/cli/login_provider.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/secret.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 #include "mesh/os/server_account.h"
-#include "pki/key.h"
 #include "proxy/wire/http1.h"
 
 #define JSON "application/json"
@@ -89,68 +87,25 @@ static int choose_name(const struct args *a, const struct context *x, struct are
     return context_check_name(*name, err);
 }
 
-/* Print the token for $WEFT_TOKEN. It names the addresses by which this command has reached the
- * mesh, since those that the server knows may be behind a balancer. */
-static int print_token(const struct args *a, const struct context *x)
+int login_save(struct call *c, struct context *x)
 {
-    struct str list = x->server.n > 0 ? x->server : str_from(x->learned), endpoint;
-    struct token token = x->token;
-    struct secret text;
-    struct err err;
-    int rc;
-
-    token.endpoint_count = 0;
-    while (token.endpoint_count < TOKEN_ENDPOINTS_MAX && str_next(&list, ',', &endpoint))
-        str_fit(token.endpoints[token.endpoint_count++], TOKEN_ENDPOINT_MAX, endpoint);
-    secret_init(&text, TOKEN_MAX + 1);
-    rc = token_format(&token, &text.buf, &err);
-    if (rc == 0 && !output_members(a, OUTPUT_MEMBERS("token", buf_cstr(&text.buf))))
-        puts(buf_cstr(&text.buf));
-    key_wipe(&token, sizeof(token));
-    secret_done(&text);
-    return rc ? command_failed(&err) : EXIT_DONE;
-}
-
-/* GitHub, GitLab and most other CI systems set $CI. */
-static void warn_of_saved_job(const struct args *a)
-{
-    if (id_token_is_given(a) && getenv("CI"))
-        fprintf(stderr, "weft: warning: the credential is saved, so the next job with this home "
-                        "folder can use it; use --token-only and $WEFT_TOKEN\n");
-}
-
-/* Nothing is saved unless the server accepts the token. */
-static int log_in(const struct args *a, struct call *c, bool is_json)
-{
-    struct context x = {0};
     const char *name;
     struct err err;
-    int code = -1;
+    int code;
 
-    if (args_has(a, "name") && context_check_name(args_text(a, "name", ""), &err))
-        return command_failed(&err);
-    if (login_provider_is_chosen(a, &c->arena))
-        code = login_provider_run(c, &x);
-    else if (read_context(a, &c->arena, &x, &err))
-        code = command_failed(&err);
-    if (code >= 0)
-        return code;
-    if (args_has(a, "token-only"))
-        return print_token(a, &x);
-    if (choose_name(a, &x, &c->arena, &name, &err))
+    if (choose_name(c->args, x, &c->arena, &name, &err))
         return command_failed(&err);
     c->socket = call_remote;
-    c->context = &x;
+    c->context = x;
     code = call_ask(c, "GET", STR("/v1/whoami"), JSON, JSON, STR_NONE);
     c->context = NULL;
     if (code >= 0)
         return code;
-    x.name = name;
-    if (context_save(&x, &err) || context_set_current(name, &err))
+    x->name = name;
+    if (context_save(x, &err) || context_set_current(name, &err))
         return command_failed(&err);
     remote_warn_of_override(name);
-    warn_of_saved_job(a);
-    if (is_json && c->root) {
+    if (output_is_json(c->args) && c->root) {
         node_set(c->root, STR("context"), node_string(&c->arena, str_from(name)));
         output_node(c->root);
     } else {
@@ -163,13 +118,15 @@ static int log_in(const struct args *a, struct call *c, bool is_json)
 
 static int login_run(const struct args *a)
 {
+    struct context x = {0};
     struct call c;
-    bool is_json;
+    struct err err;
 
-    if (!args_wants_json(a, &is_json))
-        return EXIT_USAGE;
     call_init(&c, a);
-    return call_done(&c, log_in(a, &c, is_json));
+    if ((args_has(a, "name") && context_check_name(args_text(a, "name", ""), &err)) ||
+        read_context(a, &c.arena, &x, &err))
+        return call_done(&c, command_failed(&err));
+    return call_done(&c, login_save(&c, &x));
 }
 
 static int whoami_run(const struct args *a)
@@ -366,13 +323,6 @@ static const struct flag login_flags[] = {
     {"token-file", 0, FLAG_TEXT, "FILE", "Read the token from a file."},
     {"name", 0, FLAG_TEXT, "NAME", "Name of the context (default: the server's host)."},
     {"server", 0, FLAG_TEXT, "HOST:PORT", "Use this address instead of those in the token."},
-    {"provider", 0, FLAG_TEXT, "NAME",
-     "The IdentityProvider (default: the only one with a login)."},
-    {"device", 0, FLAG_SWITCH, NULL, "Log in with a code, in a browser on any machine."},
-    {"port", 0, FLAG_TEXT, "PORT",
-     "The port to which the browser returns (default: as the provider says)."},
-    {"token-only", 0, FLAG_SWITCH, NULL, "Print the credential for $WEFT_TOKEN, and save nothing."},
-    ID_TOKEN_FLAGS,
     JSON_FLAG,
 };
 static const struct flag whoami_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};

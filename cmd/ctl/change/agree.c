@@ -2,7 +2,7 @@
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "mesh/base/map.h"
 
 #define WAIT_MS 60000
@@ -75,11 +75,11 @@ static int wait_for_hosts(const struct args *a, const struct node *answer)
     for (const struct node *n = node_first(answer, "connectedHosts"); n; n = n->next)
         map_put(&missing, n->text, &missing);
     while ((code = poll_hosts(a, &missing)) < 0 && missing.count > 0 && screen_now_ms() < end_ms &&
-           call_pause(a, POLL_MS))
+           call_pause(&a->user, POLL_MS))
         continue;
     if (code < 0 && missing.count > 0)
-        code = tell_error(a, EXIT_TIMEOUT, "%zu host(s) do not have the rules yet; see weft status",
-                          missing.count);
+        code = tell_error(&a->user, EXIT_TIMEOUT,
+                          "%zu host(s) do not have the rules yet; see weft status", missing.count);
     map_done(&missing);
     return code < 0 ? EXIT_DONE : code;
 }

@@ -6,20 +6,30 @@
 
 static void print_preview(const struct order *o)
 {
-    if (!o->is_json)
+    if (!output_is_json(o->call.args))
         change_print_preview(o->call.root);
 }
 
-static void print_no_change(const struct args *a, const struct node *result)
+static void print_no_change(const struct call *c, const struct node *result)
 {
-    if (output_is_json(a))
+    if (output_is_json(c->args))
         output_node(result);
 }
 
 static int allow_run(const struct args *a)
 {
-    return allow_change(a,
-                        &(struct allow_front){print_preview, change_print_order, print_no_change});
+    static const struct allow_front front = {.show_preview = print_preview,
+                                             .show_change = change_print_order,
+                                             .show_no_change = print_no_change};
+    struct allow_options options = {.caller = a->rest[0],
+                                    .service = a->rest[1],
+                                    .ns = args_text(a, "namespace", "default"),
+                                    .removes = args_has(a, "remove"),
+                                    .keeps = args_has(a, "keep"),
+                                    .forces = args_has(a, "force")};
+    const int code = change_read_flags(a, &options.order);
+
+    return code < 0 ? allow_change(&a->user, &options, &front) : code;
 }
 
 static const struct flag flags[] = {

@@ -5,13 +5,13 @@
 #include <unistd.h>
 
 #include "cmd/cli/command.h"
+#include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/change/credential_files.h"
 #include "cmd/ctl/change/credential_users.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/ctl/files.h"
 #include "cmd/ctl/get.h"
-#include "cmd/modules/gateway_api/cli/gateway_tables.h"
 #include "cmd/operation/change_order.h"
 #include "cmd/operation/change_wait.h"
 #include "mesh/document/decode.h"
@@ -45,7 +45,7 @@ static int send_files(const struct args *a, const char *path)
     struct order o;
     int code;
 
-    order_init(&o, a, "POST");
+    order_init(&o, &a->user, "POST");
     code = order_files(&o, path);
     return order_done(&o, code < 0 ? order_submit(&o) : code);
 }
@@ -67,7 +67,7 @@ static int credential_run(const struct args *a)
 
     if (!args_has(a, "cert") && (args_has(a, "key") || !args_has(a, "ca")))
         return command_usage_error("give --cert FILE --key FILE, or --ca FILE, or both");
-    order_init(&o, a, "POST");
+    order_init(&o, &a->user, "POST");
     o.type = "application/json";
     buf_adds(&o.path, "/v1/apply");
     code = order_read_flags(&o);
@@ -105,7 +105,7 @@ static int password_run(const struct args *a)
         (args_has(a, "remove") && !args_has(a, "user")))
         return command_usage_error(
             "give --user NAME, with or without --remove, or --htpasswd FILE");
-    order_init(&o, a, "PUT");
+    order_init(&o, &a->user, "PUT");
     o.type = "application/json";
     get_document_path(a, kind_get(KIND_CREDENTIAL), str_from(a->rest[0]), &o.path);
     code = read_stored(&o, &stored);
@@ -155,7 +155,7 @@ static int delete_run(const struct args *a)
         return command_usage_error(
             "which one? weft delete KIND/NAME, or KIND -l SELECTOR; nothing was deleted");
     args_warn(a, "skip-kinds", "without -f");
-    order_init(&o, a, "DELETE");
+    order_init(&o, &a->user, "DELETE");
     code = get_path(a, &o.path) ? EXIT_USAGE : order_read_flags(&o);
     return order_done(&o, code < 0 ? order_submit(&o) : code);
 }
@@ -227,7 +227,7 @@ static int take_back(const struct args *a, const char *verb)
 
     if (!str_int(str_from(a->rest[0]), 0, INT64_MAX, &revision))
         return command_usage_error("a revision is a number; weft history lists them");
-    order_init(&o, a, "POST");
+    order_init(&o, &a->user, "POST");
     buf_printf(&o.path, "/v1/revisions/%s/%s", a->rest[0], verb);
     if (args_has(a, "open-access"))
         get_add_query(&o.path, "openAccess", STR("true"));
@@ -282,13 +282,13 @@ static int diff_run(const struct args *a)
     struct order o;
     int code;
 
-    order_init(&o, a, has_files ? "POST" : "GET");
+    order_init(&o, &a->user, has_files ? "POST" : "GET");
     code = has_files ? order_files(&o, "/v1/apply?dryRun&diff") : order_revisions(&o);
     if (code < 0)
         code = order_ask(&o);
     if (code >= 0)
         return order_done(&o, code);
-    if (o.is_json) {
+    if (output_is_json(a)) {
         screen_print_json(buf_str(&o.call.body));
     } else {
         call_print_findings(node_get(o.call.root, STR("warnings")));
@@ -330,7 +330,7 @@ static int check_edited(struct order *o, const struct node *stored)
         return EXIT_REFUSED;
     }
     m = &list.items[0]->meta;
-    if (list.count == 1 && str_eq(str_from(m->kind->name), gateway_tables_kind(stored)) &&
+    if (list.count == 1 && str_eq(str_from(m->kind->name), get_kind_name(stored)) &&
         str_eq(m->ns, node_text(stored, "metadata.namespace")) &&
         str_eq(m->name, node_text(stored, "metadata.name")))
         return -1;
@@ -398,7 +398,7 @@ static int edit_run(const struct args *a)
         return EXIT_USAGE;
     if (name.n == 0 || (a->rest_count > 1 && strchr(a->rest[0], '/')))
         return command_usage_error("which one? weft edit KIND/NAME");
-    order_init(&o, a, "PUT");
+    order_init(&o, &a->user, "PUT");
     o.type = "application/yaml";
     get_document_path(a, k, name, &o.path);
     path = arena_str(&o.call.arena, buf_str(&o.path));

@@ -5,7 +5,6 @@
 #include "cmd/ctl/change/describe_service.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/ctl/get.h"
-#include "cmd/modules/gateway_api/cli/gateway_tables.h"
 #include "cmd/operation/service_lookup.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
@@ -270,7 +269,7 @@ static int describe_documents(struct call *c, const struct node *first, struct n
 
     for (const struct node *n = first; n; n = n->next) {
         struct node *item = node_new(&c->arena, NODE_MAP);
-        int code = get_history_of(c, gateway_tables_kind(n), node_text(n, "metadata.namespace"),
+        int code = get_history_of(c, get_kind_name(n), node_text(n, "metadata.namespace"),
                                   node_text(n, "metadata.name"), DESCRIBE_SHOWN);
 
         if (code >= 0)
@@ -328,15 +327,15 @@ static int describe_service(struct call *c, struct str name, bool is_json)
 {
     const struct node *service, *document = NULL;
     struct node *page;
-    int code = service_lookup(c, name, &service);
+    const char *ns = args_text(c->args, "namespace", NULL);
+    int code = service_lookup(c, name, ns, &service);
 
     if (code < 0 && !service)
-        document =
-            fetch_service_document(c, str_from(args_text(c->args, "namespace", "default")), name);
+        document = fetch_service_document(c, str_from(ns ? ns : "default"), name);
     if (document)
         return describe_response(c, is_json);
     if (code < 0 && !service)
-        code = service_require(c, name, true, &service);
+        code = service_require(c, name, ns, !ns, &service);
     if (code >= 0)
         return code;
     page = describe_service_fetch(c, service);

@@ -9,7 +9,6 @@
 #include "cmd/ctl/diagnose/joined_calls.h"
 #include "cmd/ctl/diagnose/requests.h"
 #include "cmd/ctl/time_flag.h"
-#include "cmd/modules/traffic/cli/call_figures.h"
 
 #define COUNTS_ROWS 20000 /* the most that a server sends */
 
@@ -70,7 +69,7 @@ static int show_queried(struct requests r, bool is_json)
 /* Is it the service that --service names, as NAME, NAME.NAMESPACE or a host name? */
 static bool is_named(struct arena *a, const struct node *service, struct str wanted)
 {
-    struct str label = party_text(a, service);
+    struct str label = requests_party(a, service);
 
     return wanted.n == 0 || str_eq(wanted, node_text(service, "name")) || str_eq(wanted, label) ||
            str_starts(wanted, arena_printf(a, "%.*s.svc", STR_ARG(label)));
@@ -98,8 +97,8 @@ static void print_counts(struct call *c, struct node *rows)
     struct arena *a = &c->arena;
 
     for (struct node *n = rows->first; n; n = n->next) {
-        node_set(n, STR("from"), node_string(a, party_text(a, node_get(n, STR("caller")))));
-        node_set(n, STR("to"), node_string(a, party_text(a, node_get(n, STR("service")))));
+        node_set(n, STR("from"), node_string(a, requests_party(a, node_get(n, STR("caller")))));
+        node_set(n, STR("to"), node_string(a, requests_party(a, node_get(n, STR("service")))));
         if (!node_get(n, STR("reason")) && node_get(n, STR("firstFailure")))
             node_set(n, STR("reason"), node_string(a, STR("the application answered so")));
     }

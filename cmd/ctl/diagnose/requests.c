@@ -6,9 +6,9 @@
 #include <unistd.h>
 
 #include "cmd/cli/machine.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/diagnose/left_running.h"
-#include "cmd/modules/envoy/cli/local_envoy.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 
@@ -94,6 +94,7 @@ static void report_silent_hosts(struct requests *r, const struct call *c)
 int requests_unreachable(const struct requests *r, const struct err *err)
 {
     const bool has_no_mesh = machine_has_no_mesh(r->args);
+    const struct other_proxy *proxy = r->at_agent ? other_proxy_here(r->args) : NULL;
 
     if (!r->at_agent)
         return command_failed(err);
@@ -102,9 +103,11 @@ int requests_unreachable(const struct requests *r, const struct err *err)
                 r->socket);
         return EXIT_DENIED;
     }
-    if (local_envoy_exists(r->args)) {
-        fprintf(stderr, "weft: this host's proxy is an Envoy, which keeps no requests for this "
-                        "command; see its access log\n");
+    if (proxy) {
+        fprintf(stderr,
+                "weft: this host's proxy is an %s, which keeps no requests for this "
+                "command; see its access log\n",
+                proxy->name);
         return EXIT_UNREACHABLE;
     }
     fprintf(stderr, "weft: %s\n",
@@ -190,4 +193,13 @@ void requests_print(const struct node *n)
         screen_print(id);
     }
     putchar('\n');
+}
+
+struct str requests_party(struct arena *a, const struct node *party)
+{
+    struct str name = node_text(party, "name"), ns = node_text(party, "namespace");
+
+    if (ns.n == 0 || str_has(name, '.'))
+        return name;
+    return arena_printf(a, "%.*s.%.*s", STR_ARG(name), STR_ARG(ns));
 }

@@ -45,6 +45,8 @@ int requests_send(struct requests *r, struct call *c, struct requests_query q);
 
 /* The short name of the request's service, such as web.default. */
 struct str requests_service(const struct node *one);
+/* Name a caller or a service of the API as "web.default", or by its host name or address. */
+struct str requests_party(struct arena *a, const struct node *party);
 /* Print one line: caller, service and result. */
 void requests_print(const struct node *one);
 /* Print "200 in 12 ms", or why the request failed. */

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
@@ -10,9 +11,6 @@
 #include "cmd/ctl/diagnose/requests.h"
 #include "cmd/ctl/diagnose/status_problems.h"
 #include "cmd/ctl/time_flag.h"
-#include "cmd/modules/envoy/cli/local_envoy.h"
-#include "cmd/modules/envoy/cli/status_envoy.h"
-#include "cmd/modules/traffic/cli/status_traffic.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/os/port_holder.h"
@@ -23,7 +21,6 @@
 #define POLL_MS       100
 #define FAILURES      3u  /* failed requests shown */
 #define RECORDS       40u /* from which they are chosen */
-#define FINDINGS      8u  /* active ones on a terminal; half as many that have ended */
 #define MANY_HOSTS    20u /* beyond this, the table has only hosts that need attention */
 #define LABEL_COLUMNS 12u
 #define OTHER_LINES   19u /* screen lines outside the table of hosts */
@@ -42,6 +39,18 @@ static void print_lines(const char *before, struct str who, const struct node *l
         printf("%s%.*s%s", before, STR_ARG(who), who.n ? ": " : "");
         screen_print(n->text);
         putchar('\n');
+    }
+}
+
+/* `lead` is the finding that the verdict is about, or NULL. */
+static void print_modules(const struct view *v, enum status_place place, const struct node *root,
+                          const struct node *lead)
+{
+    const struct status_page page = {v->args, v->requests.socket, root, lead};
+
+    for (const struct cli_module *const *m = cli_modules; *m; m++) {
+        if ((*m)->print_status)
+            (*m)->print_status(place, &page);
     }
 }
 
@@ -349,21 +358,6 @@ static void print_servers(const struct node *servers)
     }
 }
 
-static void print_hosts_with_one_server(const struct node *hosts)
-{
-    size_t count = 0;
-
-    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (node_is_true(n, "knowsOneServer") && count++ < HOST_ROWS_MIN)
-            printf("%s%.*s", count == 1 ? "note: " : ", ", STR_ARG(node_text(n, "name")));
-    }
-    if (count > HOST_ROWS_MIN)
-        printf(" and %zu more hosts", count - HOST_ROWS_MIN);
-    if (count > 0)
-        printf(": no second server is known there: give the Envoy a name that leads to all "
-               "servers\n");
-}
-
 static void print_etcd(const struct node *storage)
 {
     if (!str_eq(node_text(storage, "engine"), STR("etcd")))
@@ -386,7 +380,7 @@ static void print_backup(const struct node *root)
         printf("backup      none yet\n");
 }
 
-static void print_inventory(const struct node *root)
+static void print_inventory(const struct view *v, const struct node *root)
 {
     const struct node *hosts = node_get(root, STR("hosts"));
 
@@ -405,7 +399,7 @@ static void print_inventory(const struct node *root)
     if (has_several_libraries(hosts))
         print_counts("TLS         ", hosts, "tlsLibrary");
     print_counts("capture     ", hosts, "capture");
-    status_print_traffic(root);
+    print_modules(v, STATUS_INVENTORY, root, NULL);
     putchar('\n');
 }
 
@@ -414,11 +408,10 @@ static void print_all_notes(const struct view *v, const struct node *root)
     const struct node *hosts = node_get(root, STR("hosts"));
 
     print_pending(hosts);
-    status_print_findings(NULL, "", node_get(root, STR("trafficEnded")), NULL,
-                          v->since_ms < 0 ? FINDINGS / 2 : SIZE_MAX);
+    print_modules(v, STATUS_FIRST_NOTES, root, NULL);
     print_lines("note: ", STR("server"), node_get(root, STR("notes")));
     print_notes(hosts);
-    print_hosts_with_one_server(hosts);
+    print_modules(v, STATUS_LAST_NOTES, root, NULL);
 }
 
 /* ---- the last failures ---- */
@@ -539,7 +532,7 @@ static void print_who_is_troubled(const struct troubles *t)
                t->is_server_well && t->troubled == 1 ? "s" : "");
 }
 
-static void print_verdict(const struct status_server *s, const struct troubles *t, struct lead lead)
+static void print_verdict(const struct troubles *t, struct lead lead)
 {
     printf("status      ");
     if (lead.trouble) {
@@ -552,8 +545,6 @@ static void print_verdict(const struct status_server *s, const struct troubles *
     printf("NOT OK: ");
     screen_print(node_text(lead.finding, "summary"));
     print_next(node_text(lead.finding, "remedy"));
-    status_print_lead(lead.finding);
-    status_print_destinations(s, "it calls", lead.finding);
 }
 
 /* The name by which requests to the finding's service are found; empty if it has none. */
@@ -570,16 +561,16 @@ static struct str service_filter(struct arena *a, const struct node *finding)
 /* Print the cause, the remedy and the evidence, and only then the inventory. */
 static void print_unwell(struct view *v, struct call *c, const struct troubles *t, struct lead lead)
 {
-    const struct status_server server = {v->args, v->requests.socket, c->root};
     struct screen_page page;
 
     screen_page_begin(&page, false);
-    print_verdict(&server, t, lead);
+    print_verdict(t, lead);
+    if (lead.finding)
+        print_modules(v, STATUS_VERDICT, c->root, lead.finding);
     screen_page_end(&page, LABEL_COLUMNS);
     screen_page_begin(&page, false);
     status_print_troubles(t, lead.trouble);
-    status_print_findings(&server, "\nTraffic:\n", node_get(c->root, STR("traffic")), lead.finding,
-                          screen_lines() == SIZE_MAX ? SIZE_MAX : FINDINGS);
+    print_modules(v, STATUS_PROBLEMS, c->root, lead.finding);
     screen_page_end(&page, 2);
     print_failures(v, service_filter(&c->arena, lead.finding));
     screen_page_begin(&page, false);
@@ -588,7 +579,7 @@ static void print_unwell(struct view *v, struct call *c, const struct troubles *
         print_all_notes(v, c->root);
     }
     putchar('\n');
-    print_inventory(c->root);
+    print_inventory(v, c->root);
     print_hosts(&c->arena, node_get(c->root, STR("hosts")), false);
     screen_page_end(&page, 2);
 }
@@ -599,7 +590,7 @@ static void print_well(struct view *v, struct call *c)
 
     screen_page_begin(&page, false);
     printf("status      %s\n", good_verdict(c->root));
-    print_inventory(c->root);
+    print_inventory(v, c->root);
     print_hosts(&c->arena, node_get(c->root, STR("hosts")), true);
     print_all_notes(v, c->root);
     screen_page_end(&page, 2);
@@ -730,24 +721,6 @@ static void print_processes(const struct node *list)
     }
 }
 
-/* If gossip is on, print how many neighbours respond and which do not. */
-static void print_neighbours(const struct node *gossip)
-{
-    const struct node *away = node_get(gossip, STR("away"));
-    struct str zone = node_text(gossip, "zone");
-    int64_t alive = 0;
-
-    if (!away || !str_int(node_text(gossip, "alive"), 0, INT32_MAX, &alive))
-        return;
-    printf("neighbours  %lld answer%s%.*s", (long long)MAX(alive - 1, 0), zone.n ? " in zone " : "",
-           STR_ARG(zone));
-    for (const struct node *n = away->first; n; n = n->next) {
-        printf(n == away->first ? ", not " : ", ");
-        screen_print(node_text(n, "host"));
-    }
-    putchar('\n');
-}
-
 static void print_own_traffic(const struct node *first)
 {
     for (const struct node *n = first; n; n = n->next) {
@@ -828,7 +801,7 @@ static int agent_status(struct view *v, struct call *c)
            STR_ARG(node_text(c->root, "revision")), STR_ARG(node_text(c->root, "captureBackend")),
            node_is_true(c->root, "dns") ? "on" : "off");
     print_source(c->root);
-    print_neighbours(node_get(c->root, STR("gossip")));
+    print_modules(v, STATUS_AGENT, c->root, NULL);
     printf("certificate until %.*s\n", STR_ARG(node_text(c->root, "certificateNotAfter")));
     for (const struct node *n = services ? services->first : NULL; n; n = n->next)
         print_service(n);
@@ -904,6 +877,25 @@ static int exit_code(const struct view *v, const struct call *c, int code)
                                                                                 : code;
 }
 
+/* Neither a server nor an agent answers. Returns an exit code. */
+static int print_absent(const struct view *v, const struct err *err)
+{
+    const struct other_proxy *proxy = v->requests.at_agent ? other_proxy_here(v->args) : NULL;
+
+    return proxy ? proxy->status(v->args, v->is_json, v->is_watching ? 0 : SETTLE_MS)
+                 : requests_unreachable(&v->requests, err);
+}
+
+/* Returns -1, or an exit code. */
+static int add_history(struct call *c, int64_t since_ms)
+{
+    int code = -1;
+
+    for (const struct cli_module *const *m = cli_modules; *m && code < 0; m++)
+        code = (*m)->add_history ? (*m)->add_history(c, since_ms) : -1;
+    return code;
+}
+
 static int print(struct view *v)
 {
     struct call c;
@@ -911,12 +903,10 @@ static int print(struct view *v)
     int code;
 
     if (fetch_until_settled(v, &c, &err))
-        return call_done(&c, v->requests.at_agent && local_envoy_exists(v->args)
-                                 ? status_envoy(v->args, v->is_json, v->is_watching ? 0 : SETTLE_MS)
-                                 : requests_unreachable(&v->requests, &err));
+        return call_done(&c, print_absent(v, &err));
     if (c.status >= 300)
         return call_done(&c, call_refused(&c));
-    code = v->since_ms < 0 ? -1 : status_add_earlier(&c, v->since_ms);
+    code = v->since_ms < 0 ? -1 : add_history(&c, v->since_ms);
     if (code >= 0)
         return call_done(&c, code);
     if (v->is_json)

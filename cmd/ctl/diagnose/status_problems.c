@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "cmd/cli/module.h"
 #include "cmd/cli/screen.h"
 
 struct finder {
@@ -142,7 +143,8 @@ static const char *use_of_instances(const struct node *host)
     return "; its instances get calls only if no others can";
 }
 
-static void add_connection(struct finder *f, const struct node *host, bool is_envoy)
+static void add_connection(struct finder *f, const struct node *host,
+                           const struct other_proxy *proxy)
 {
     struct str name = node_text(host, "name");
     struct arena *a = f->a;
@@ -162,34 +164,35 @@ static void add_connection(struct finder *f, const struct node *host, bool is_en
                          STR_ARG(name)));
     } else if (status_host_has_reason(host, HOST_BEHIND) && !is_held(f)) {
         add(f, arena_printf(a, "%.*s has not confirmed the newest revision yet", STR_ARG(name)),
-            arena_printf(a, "if that lasts, see %s there",
-                         is_envoy ? "Envoy's log" : "journalctl -u weft-agent"));
+            proxy ? arena_printf(a, "if that lasts, see %s's log there", proxy->name)
+                  : STR("if that lasts, see journalctl -u weft-agent there"));
     }
 }
 
-static void add_taken_ports(struct finder *f, const struct node *host)
+static void add_taken_ports(struct finder *f, const struct node *host, const char *proxy)
 {
     for (const struct node *n = node_first(host, "takenPorts"); n; n = n->next)
         add(f,
             arena_printf(f->a, "%.*s: %.*s", STR_ARG(node_text(host, "name")),
                          STR_ARG(node_text(n, "problem"))),
-            STR("free the port there; Envoy keeps trying, and serves its other ports"));
+            arena_printf(f->a, "free the port there; %s keeps trying, and serves its other ports",
+                         proxy));
 }
 
 static void add_host(struct finder *f, const struct node *host)
 {
     struct str name = node_text(host, "name"), version = node_text(host, "version");
-    bool is_envoy = str_eq(version, STR("envoy"));
+    const struct other_proxy *proxy = other_proxy_of(host);
     struct arena *a = f->a;
 
-    add_connection(f, host, is_envoy);
-    if (host_refuses_only_ports(host))
-        add_taken_ports(f, host);
+    add_connection(f, host, proxy);
+    if (proxy && host_refuses_only_ports(host))
+        add_taken_ports(f, host, proxy->name);
     else if (status_host_has_reason(host, HOST_REFUSES_REVISION) && !is_held(f))
         add(f,
             arena_printf(a, "%.*s refuses the newest revision: %.*s", STR_ARG(name),
                          STR_ARG(node_text(host, "refused"))),
-            !is_envoy && !str_eq(version, node_text(f->status, "version"))
+            !proxy && !str_eq(version, node_text(f->status, "version"))
                 ? STR("it keeps the one before until its agent is upgraded to the version of the "
                       "server, or the document is corrected")
                 : STR("it keeps the one before until the cause is corrected"));

@@ -4,7 +4,7 @@
  */
 #pragma once
 
-#include "cmd/cli/host_verdict.h"
+#include "cmd/common/host_verdict.h"
 
 struct trouble {
     struct str cause, remedy; /* one line each, not yet escaped */

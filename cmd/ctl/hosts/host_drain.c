@@ -5,9 +5,9 @@
 
 #include "cmd/cli/call.h"
 #include "cmd/cli/drain_checks.h"
-#include "cmd/cli/drain_warning.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
+#include "cmd/common/drain_warning.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 

@@ -21,7 +21,7 @@
 #define ANSWER_MS   3000 /* for a response at a socket */
 #define TEXT_COLUMN 28u
 
-enum { WITH_AGENT = 1, WITH_ENVOY = 2, ALWAYS = WITH_AGENT | WITH_ENVOY };
+enum { WITH_AGENT = 1, WITH_OTHER = 2, ALWAYS = WITH_AGENT | WITH_OTHER };
 
 static const struct {
     void (*run)(struct doctor *d);
@@ -31,7 +31,7 @@ static const struct {
     {doctor_clock, ALWAYS},         {doctor_names, WITH_AGENT},    {doctor_firewall, ALWAYS},
     {doctor_conntrack, ALWAYS},     {doctor_ports, WITH_AGENT},    {doctor_files, ALWAYS},
     {doctor_mtu, ALWAYS},           {doctor_meshes, WITH_AGENT},   {doctor_server, ALWAYS},
-    {doctor_paths, WITH_AGENT},     {doctor_agent, WITH_AGENT},    {doctor_envoy, WITH_ENVOY},
+    {doctor_paths, WITH_AGENT},     {doctor_agent, WITH_AGENT},    {doctor_other_proxy, WITH_OTHER},
     {doctor_control_plane, ALWAYS}, {doctor_libraries, ALWAYS},    {doctor_confinement, WITH_AGENT},
 };
 
@@ -138,8 +138,8 @@ static void read_host(struct doctor *d, const struct args *a)
             doctor_remedy(d, "run weft doctor as root");
         else
             doctor_remedy(d, "correct %s/agent.ini: %s with it", config,
-                          local_envoy_exists(a) ? "the certificate is not renewed"
-                                                : "the agent does not start");
+                          other_proxy_here(a) ? "the certificate is not renewed"
+                                              : "the agent does not start");
     }
     d->is_member = agent_member_read(dir, &d->member, &err) == 0;
     if (!d->is_member && err.code != ERR_MISSING) {
@@ -152,11 +152,8 @@ static void read_host(struct doctor *d, const struct args *a)
         doctor_report(d, DOCTOR_ERROR, "permissions", "%s", err.text);
     d->running = doctor_fetch(d, d->settings.socket_path, "/status", &err);
     d->is_denied = !d->running && err.code == ERR_DENIED;
-    if (!d->running && local_envoy_exists(a)) {
-        d->envoy = ARENA_NEW(&d->arena, struct local_envoy);
-        *d->envoy = local_envoy_read(a, &d->arena);
-        d->settings.is_for_envoy = true;
-    }
+    d->proxy = d->running ? NULL : other_proxy_here(a);
+    d->settings.is_for_envoy = d->proxy != NULL;
 }
 
 /* ---- output ---- */
@@ -221,7 +218,7 @@ static int doctor_run(const struct args *a)
 {
     struct str form = str_from(args_text(a, "output", "text"));
     bool is_json = str_eq(form, STR("json"));
-    struct doctor d = {0};
+    struct doctor d = {.args = a};
     int code;
 
     if (!is_json && !str_eq(form, STR("text"))) {
@@ -232,7 +229,7 @@ static int doctor_run(const struct args *a)
     arena_init(&d.arena);
     read_host(&d, a);
     for (size_t i = 0; i < COUNT(checks); i++) {
-        if (checks[i].when & (d.envoy ? WITH_ENVOY : WITH_AGENT))
+        if (checks[i].when & (d.proxy ? WITH_OTHER : WITH_AGENT))
             checks[i].run(&d);
     }
     if (is_json)

@@ -1,5 +1,5 @@
 /* `weft doctor` checks whether this host is fit for an agent, before installation and while one
- * runs. Where an Envoy takes the agent's place, it checks that Envoy.
+ * runs. Where another proxy takes the agent's place, it checks that one.
  *
  * Flow:      doctor.c reads the settings, the membership and the status of a running agent, and
  *            calls each check of its table. A check reports findings with remedies.
@@ -10,7 +10,7 @@
 #pragma once
 
 #include "cmd/agent/config/settings.h"
-#include "cmd/modules/envoy/cli/local_envoy.h"
+#include "cmd/cli/module.h"
 #include "mesh/base/arena.h"
 
 enum doctor_severity { DOCTOR_FINE, DOCTOR_SKIPPED, DOCTOR_WARNING, DOCTOR_ERROR };
@@ -24,13 +24,14 @@ struct doctor_finding {
 };
 
 struct doctor {
+    const struct args *args;
     struct arena arena;
     struct agent_settings settings; /* the defaults where there is no agent.ini */
     struct agent_member member;
-    bool is_member;            /* this host has joined */
-    struct node *running;      /* the status page of this host's agent; NULL: none runs */
-    bool is_denied;            /* the agent's socket refuses this user, so an agent may run */
-    struct local_envoy *envoy; /* NULL: no Envoy takes the place of the agent */
+    bool is_member;                  /* this host has joined */
+    struct node *running;            /* the status page of this host's agent; NULL: none runs */
+    bool is_denied;                  /* the agent's socket refuses this user, so an agent may run */
+    const struct other_proxy *proxy; /* NULL: none takes the agent's place */
     const char *config_dir, *server_socket;
     struct doctor_finding *first, *last;
 };
@@ -70,4 +71,4 @@ void doctor_ports(struct doctor *d);
 void doctor_server(struct doctor *d);
 void doctor_control_plane(struct doctor *d); /* if the server runs on this machine */
 void doctor_agent(struct doctor *d);
-void doctor_envoy(struct doctor *d);
+void doctor_other_proxy(struct doctor *d);

@@ -388,7 +388,7 @@ void doctor_firewall(struct doctor *d)
         c.ingress = buf_str(&ingress);
     if (is_read)
         check_services(&c);
-    if (!d->envoy) { /* these concern capture */
+    if (!d->proxy) { /* these concern capture */
         check_bridges(&c);
         check_redirects(d, buf_str(&rules));
         check_conflicts(d);

@@ -244,7 +244,7 @@ void doctor_conntrack(struct doctor *d)
 
     if (!conntrack_read(CONNTRACK_PROC, &use)) {
         doctor_report(d, DOCTOR_SKIPPED, "conntrack",
-                      d->envoy ? "connections are not tracked"
+                      d->proxy ? "connections are not tracked"
                                : "connections are not tracked yet: the agent's rules begin it");
         return;
     }

@@ -295,12 +295,12 @@ static void check_service_files(struct doctor *d)
     if (!s->config_dir || /* agent.ini has an error */
         services_read(s->config_dir, s, s->address.family ? &s->address : &any_host, &d->arena,
                       &local, &f) == 0 ||
-        (!d->envoy && findings_errors_besides(&f, FIND_REFERENCE) == 0))
+        (!d->proxy && findings_errors_besides(&f, FIND_REFERENCE) == 0))
         return;
     (void)findings_err(&f, &err);
     doctor_report(d, DOCTOR_ERROR, "settings", "%s", err.text);
     doctor_remedy(d, "correct or remove the file: %s with it",
-                  d->envoy ? "the certificate is not renewed" : "the agent does not start");
+                  d->proxy ? "the certificate is not renewed" : "the agent does not start");
 }
 
 /* The agent notes this only after some kinds of calls have failed. */
@@ -360,22 +360,10 @@ void doctor_agent(struct doctor *d)
     }
 }
 
-/* ---- Envoy ---- */
-
-void doctor_envoy(struct doctor *d)
+void doctor_other_proxy(struct doctor *d)
 {
-    const struct local_envoy *e = d->envoy;
-
     check_service_files(d);
-    if (e->version.n > 0)
-        doctor_report(d, DOCTOR_FINE, "envoy", "Envoy %.*s runs", STR_ARG(e->version));
-    if (e->is_certificate_valid)
-        doctor_report(d, DOCTOR_FINE, "envoy-certificate",
-                      "the host's certificate is valid until %s", str_cstr(e->certificate_end));
-    for (const struct local_envoy_problem *p = e->problems; p; p = p->next) {
-        doctor_report(d, DOCTOR_ERROR, "envoy-problem", "%.*s", STR_ARG(p->text));
-        doctor_remedy(d, "%.*s", STR_ARG(p->remedy));
-    }
+    d->proxy->doctor(d);
     check_applications(d);
 }
 

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/config/settings.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/host/install/before_upgrade.h"
 #include "cmd/host/install/installation_files.h"
@@ -293,8 +294,10 @@ static int set_up_host(struct job *j, struct err *err)
                        "the files are in place, but %s hides them; " INSTALLATION_REMEDY, hiding);
     if (hand_over_units(j, j->prefix, err))
         return -1;
-    /* It reports a failure itself, which does not affect the installation. */
-    (void)!run(ARGV(SPAWN_SELF, "agent", "setup", "--envoy"), &ignored);
+    for (const struct cli_module *const *m = cli_modules; *m; m++) {
+        if ((*m)->install_command)
+            (void)!run((*m)->install_command, &ignored); /* it reports a failure itself */
+    }
     return 0;
 }
 

@@ -8,7 +8,6 @@
 #include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/host_setup.h"
 #include "cmd/agent/host/saved_rules.h"
-#include "cmd/modules/envoy/cli/envoy_unit.h"
 #include "mesh/os/file.h"
 #include "mesh/os/spawn.h"
 
@@ -38,7 +37,7 @@ static int run_systemctl(const char *const *argv, struct err *err)
     return status == 0 ? 0 : err_set(err, ERR_IO, "systemctl %s failed", argv[1]);
 }
 
-static int reload_units(struct err *err)
+int setup_reload_units(struct err *err)
 {
     return run_systemctl((const char *const[]){"systemctl", "daemon-reload", NULL}, err);
 }
@@ -53,7 +52,7 @@ static int add_drop_in(struct err *err)
     if (file_mkdirs(DROP_IN_FOLDER, 0755, err) ||
         file_write(HOST_SETUP_DROP_IN, STR(DROP_IN_TEXT), 0644, err))
         return -1;
-    return reload_units(err);
+    return setup_reload_units(err);
 }
 
 static int remove_drop_in(struct err *err)
@@ -71,24 +70,7 @@ static int remove_drop_in(struct err *err)
     if (unlink(HOST_SETUP_DROP_IN) && errno != ENOENT)
         return err_errno(err, ERR_IO, "cannot remove " HOST_SETUP_DROP_IN);
     (void)rmdir(DROP_IN_FOLDER); /* if it is empty */
-    return reload_units(err);
-}
-
-/* ---- Envoy ---- */
-
-/* A restart of Envoy cuts its calls, so the administrator chooses the moment. Until then, weft
- * status names the host. */
-static int upgrade_envoy(struct err *err)
-{
-    bool is_changed = false;
-
-    if (envoy_unit_add_flags(&is_changed, err))
-        return -1;
-    if (!is_changed)
-        return 0;
-    fprintf(stderr, "weft: that takes effect with systemctl restart " ENVOY_UNIT
-                    ", which closes Envoy's connections\n");
-    return reload_units(err);
+    return setup_reload_units(err);
 }
 
 /* ---- the command ---- */
@@ -163,21 +145,19 @@ static int undo(struct err *err)
     return remove_drop_in(err) ? -1 : rc;
 }
 
-int setup_run(const struct args *a)
+int setup_as_root(int (*change)(struct err *err))
 {
     struct err err;
-    int rc;
 
-    if (args_has(a, "envoy") && args_refuse(a, "remove", "with --envoy"))
-        return EXIT_USAGE;
     if (geteuid() != 0) {
         (void)err_set(&err, ERR_DENIED, "weft agent setup needs root; use sudo");
         return command_failed(&err);
     }
     (void)umask(022); /* for the folder of the drop-in */
-    if (args_has(a, "envoy"))
-        rc = upgrade_envoy(&err);
-    else
-        rc = args_has(a, "remove") ? undo(&err) : serve_request(&err);
-    return rc ? command_failed(&err) : EXIT_DONE;
+    return change(&err) ? command_failed(&err) : EXIT_DONE;
+}
+
+int setup_run(const struct args *a)
+{
+    return setup_as_root(args_has(a, "remove") ? undo : serve_request);
 }

@@ -4,6 +4,9 @@
 #include "cmd/cli/command.h"
 
 int setup_run(const struct args *a);
+/* Make a change, if the process is root. Returns an exit code. */
+int setup_as_root(int (*change)(struct err *err));
+int setup_reload_units(struct err *err) MUST_USE; /* if systemd runs */
 
 /* Remove weft's rules from the saved firewalls, and name each file on standard error. *removed
  * becomes true if there was one. */

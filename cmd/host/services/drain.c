@@ -4,9 +4,9 @@
 #include <unistd.h>
 
 #include "cmd/cli/drain_checks.h"
-#include "cmd/cli/drain_warning.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
+#include "cmd/common/drain_warning.h"
 #include "cmd/host/services/agent_page.h"
 #include "cmd/host/services/reload.h"
 #include "cmd/host/services/settled.h"

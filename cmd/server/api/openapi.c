@@ -1,10 +1,10 @@
 /* /v1/openapi.json: the API in OpenAPI 3.0, from the tables of routes, requests and kinds, and from
  * shapes.yaml. */
-#include "cmd/cli/openapi.h"
+#include "cmd/common/openapi.h"
 
 #include <string.h>
 
-#include "cmd/cli/openapi_request.h"
+#include "cmd/common/openapi_request.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_reference.h"
 #include "cmd/server/api/call/api_parameter.h"

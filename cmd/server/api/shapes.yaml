@@ -1,4 +1,4 @@
-# The responses of the server's API, in the notation of cmd/cli/shapes.yaml. The table in api.c has
+# The responses of the server's API, in the notation of cmd/common/shapes.yaml. The table in api.c has
 # the routes with their queries and bodies. If a route has a table for its body, `members` gives the
 # shapes of the objects and arrays in it. Document and the kinds come from the tables of mesh/kinds.
 

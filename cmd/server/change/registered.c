@@ -2,7 +2,7 @@
 
 #include <ctype.h>
 
-#include "cmd/cli/credential.h"
+#include "cmd/common/credential.h"
 #include "cmd/server/publish/label_grants.h"
 #include "mesh/kinds/gateway.h"
 #include "store/records/registry.h"

@@ -10,6 +10,7 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/cli/unit.h"
+#include "cmd/server/offline/config_path.h"
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/state/module.h"
 #include "cmd/server/storage/own_member.h"

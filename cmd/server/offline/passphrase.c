@@ -8,6 +8,7 @@
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
 #include "cmd/server/certs/authority_row.h"
+#include "cmd/server/offline/config_path.h"
 #include "cmd/server/state/settings.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/secret.h"

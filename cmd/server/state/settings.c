@@ -4,9 +4,9 @@
 #include <pthread.h>
 #include <stdio.h>
 
-#include "cmd/cli/command.h"
 #include "cmd/server/state/module.h"
 #include "mesh/base/bounded.h"
+#include "cmd/common/exit_code.h"
 #include "mesh/document/settings.h"
 #include "mesh/os/file.h"
 #include "mesh/os/server_account.h"
@@ -348,10 +348,4 @@ const char *server_socket_path(const struct server_settings *s)
 const char *server_path(struct arena *a, const char *dir, const char *name)
 {
     return arena_printf(a, "%s/%s", dir, name).p;
-}
-
-const char *server_config_path(const struct args *a, struct arena *arena)
-{
-    return server_path(arena, args_path(a, "config-dir", "WEFT_CONFIG_DIR", SERVER_CONFIG_DIR),
-                       "server.ini");
 }

@@ -5,7 +5,6 @@
 #include "mesh/base/arena.h"
 #include "mesh/base/err.h"
 
-struct args;
 struct node;
 struct settings_file;
 struct settings_section;
@@ -68,7 +67,6 @@ struct server_settings {
 
 const struct settings_file *server_ini(void); /* [server], and then the sections of the modules */
 
-const char *server_config_path(const struct args *a, struct arena *arena);   /* of server.ini */
 const char *server_path(struct arena *a, const char *dir, const char *name); /* DIR/NAME */
 
 /* Where this server accepts other servers, and the HOST:PORT at which they reach it. */

@@ -4,6 +4,7 @@ The first test collects every proposal from the sources, and runs it on a machin
 only a recording agent. The others cause faults in a real mesh, and follow what is printed.
 """
 
+import fnmatch
 import os
 import re
 import shlex
@@ -23,7 +24,13 @@ ON_HOSTS = (
     "cmd/agent/",
     "cmd/host/",
     "proxy/",
-    "cmd/cli/drain_warning_local.c",
+    "cmd/modules/*/agent/",
+    "cmd/modules/*/proxy/",
+    "cmd/modules/deploy/cli/",
+    "cmd/modules/docker/cli/",
+    "cmd/modules/envoy/cli/envoy_",
+    "cmd/modules/grpc/cli/",
+    "cmd/common/drain_warning_local.c",
     "cmd/ctl/diagnose/explain_flag.c",
     "cmd/ctl/diagnose/left_running.c",
 )
@@ -131,7 +138,8 @@ def test_every_remedy_in_the_sources_works_where_it_is_printed(table, machines):
         return codes[key]
 
     for source, text in messages():
-        here, other = ("host", "server") if source.startswith(ON_HOSTS) else ("server", "host")
+        is_on_host = any(fnmatch.fnmatch(source, f"{start}*") for start in ON_HOSTS)
+        here, other = ("host", "server") if is_on_host else ("server", "host")
         for name, words in proposals(text, table):
             place = here
             if name and code_of(name, words, here) == UNREACHABLE and NAMES_THE_PLACE[other].search(text):

@@ -8,8 +8,8 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
+#include "cmd/modules/console/cli/relay.h"
 #include "cmd/modules/console/common/gate.h"
-#include "cmd/modules/console/common/relay.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/loop.h"
 

@@ -1,6 +1,8 @@
 /* `weft envoy-bootstrap` and `weft export xds`: files for an Envoy that takes the agent's place on
  * this host. No process of weft runs there, so these commands also renew the host's certificate. */
 
+#include "cmd/modules/envoy/cli/envoy_commands.h"
+
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -416,4 +418,3 @@ const struct command envoy_commands[] = {
      "  weft export xds /var/lib/weft-envoy",
      flags, COUNT(flags) - 1, 1, 1, export_run},
 };
-const size_t envoy_command_count = COUNT(envoy_commands);

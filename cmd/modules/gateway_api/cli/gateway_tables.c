@@ -1,5 +1,6 @@
 #include "cmd/modules/gateway_api/cli/gateway_tables.h"
 
+#include "cmd/ctl/get.h"
 #include "mesh/kinds/kinds.h"
 
 static const struct table_column table_gateways[] = {{"NAMESPACE", "metadata.namespace"},
@@ -25,13 +26,6 @@ static const struct table_column table_policies[] = {{"NAMESPACE", "metadata.nam
                                                      {"STATUS", "summary"},
                                                      {"REVISION", "metadata.resourceVersion"},
                                                      {NULL, NULL}};
-
-struct str gateway_tables_kind(const struct node *document)
-{
-    const struct kind *k = kind_of_document(document);
-
-    return k ? str_from(k->name) : node_text(document, "kind");
-}
 
 /* Return the reason of the first condition below `n` that does not hold, or nothing. "Invalid" only
  * repeats another condition. */
@@ -85,7 +79,7 @@ const struct table_column *gateway_tables_prepare(struct node *root, struct aren
         struct node *kind = node_get(n, STR("kind"));
 
         if (kind)
-            kind->text = gateway_tables_kind(n);
+            kind->text = get_kind_name(n);
     }
     return NULL;
 }

@@ -4,9 +4,6 @@
 #include "cmd/cli/table.h"
 #include "mesh/format/node.h"
 
-/* The name by which commands know the document's kind. It differs from `kind` for a Gateway of the
- * Gateway API. */
-struct str gateway_tables_kind(const struct node *document);
 /* Prepare a list or one document for a table. Returns the columns for it, or NULL if it has no
  * columns of its own. */
 const struct table_column *gateway_tables_prepare(struct node *root, struct arena *a);

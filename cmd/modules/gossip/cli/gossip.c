@@ -1,4 +1,6 @@
 /* weft gossip: enable and disable gossip by zone, and rotate its keys. */
+#include "cmd/modules/gossip/cli/gossip.h"
+
 #include <stdio.h>
 
 #include "cmd/cli/call.h"
@@ -81,5 +83,3 @@ const struct command gossip_commands[] = {
      "Takes a minute and interrupts nothing. Ejecting a host of the zone does the same.", flags,
      COUNT(flags), 0, 1, rotate_run},
 };
-
-const size_t gossip_command_count = COUNT(gossip_commands);

@@ -1,10 +1,13 @@
 #include "cmd/modules/providers/cli/login_provider.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
+#include "cmd/ctl/access/login.h"
 #include "cmd/modules/providers/cli/id_token.h"
 #include "cmd/modules/providers/cli/login_flow.h"
 #include "mesh/base/limits.h"
@@ -36,7 +39,8 @@ static bool has_piped_input(void)
     return fstat(STDIN_FILENO, &input) == 0 && (S_ISFIFO(input.st_mode) || S_ISREG(input.st_mode));
 }
 
-bool login_provider_is_chosen(const struct args *a, struct arena *arena)
+/* Do the arguments ask for a provider, or for the renewal of such a login? */
+static bool is_chosen(const struct args *a, struct arena *arena)
 {
     struct context former;
     struct err none;
@@ -208,7 +212,9 @@ static void keep_endpoints(const struct context *mesh, struct arena *a, struct c
     str_fit(out->learned, sizeof(out->learned), list);
 }
 
-int login_provider_run(struct call *c, struct context *out)
+/* Returns -1 with the new context in *out, which has a name only if it renews one; otherwise prints
+ * the error and returns an exit code. */
+static int get_context(struct call *c, struct context *out)
 {
     struct login_flow flow = {0};
     struct context mesh;
@@ -239,4 +245,62 @@ int login_provider_run(struct call *c, struct context *out)
     out->is_device = mesh.is_device;
     out->port = mesh.port;
     return -1;
+}
+
+/* Print the token for $WEFT_TOKEN. It names the addresses by which this command has reached the
+ * mesh, since those that the server knows may be behind a balancer. */
+static int print_token(const struct args *a, const struct context *x)
+{
+    struct str list = x->server.n > 0 ? x->server : str_from(x->learned), endpoint;
+    struct token token = x->token;
+    struct secret text;
+    struct err err;
+    int rc;
+
+    token.endpoint_count = 0;
+    while (token.endpoint_count < TOKEN_ENDPOINTS_MAX && str_next(&list, ',', &endpoint))
+        str_fit(token.endpoints[token.endpoint_count++], TOKEN_ENDPOINT_MAX, endpoint);
+    secret_init(&text, TOKEN_MAX + 1);
+    rc = token_format(&token, &text.buf, &err);
+    if (rc == 0 && !output_members(a, OUTPUT_MEMBERS("token", buf_cstr(&text.buf))))
+        puts(buf_cstr(&text.buf));
+    key_wipe(&token, sizeof(token));
+    secret_done(&text);
+    return rc ? command_failed(&err) : EXIT_DONE;
+}
+
+/* GitHub, GitLab and most other CI systems set $CI. */
+static void warn_of_saved_job(const struct args *a)
+{
+    if (id_token_is_given(a) && getenv("CI"))
+        fprintf(stderr, "weft: warning: the credential is saved, so the next job with this home "
+                        "folder can use it; use --token-only and $WEFT_TOKEN\n");
+}
+
+static int log_in(struct call *c)
+{
+    const struct args *a = c->args;
+    struct context x = {0};
+    struct err err;
+    int code;
+
+    if (args_has(a, "name") && context_check_name(args_text(a, "name", ""), &err))
+        return command_failed(&err);
+    code = get_context(c, &x);
+    if (code >= 0)
+        return code;
+    if (args_has(a, "token-only"))
+        return print_token(a, &x);
+    code = login_save(c, &x);
+    if (code == EXIT_DONE)
+        warn_of_saved_job(a);
+    return code;
+}
+
+int login_provider_run(const struct args *a)
+{
+    struct call c;
+
+    call_init(&c, a);
+    return call_done(&c, is_chosen(a, &c.arena) ? log_in(&c) : -1);
 }

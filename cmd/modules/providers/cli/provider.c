@@ -1,4 +1,6 @@
 /* weft address and weft provider check. */
+#include "cmd/modules/providers/cli/provider.h"
+
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
@@ -150,5 +152,3 @@ const struct command provider_commands[] = {
      "  weft provider check aws --id-token-file token.jwt",
      check_flags, COUNT(check_flags), 1, 1, check_run},
 };
-
-const size_t provider_command_count = COUNT(provider_commands);

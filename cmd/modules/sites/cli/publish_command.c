@@ -21,6 +21,12 @@ static const struct table_column site_columns[] = {{"HOSTS", "hosts"},
                                                    {"PROBLEM", "problem"},
                                                    {NULL, NULL}};
 
+/* The documents, instead of a change. */
+static bool wants_yaml(const struct args *a)
+{
+    return strcmp(args_text(a, "output", ""), "yaml") == 0;
+}
+
 static void print_documents(const struct node *documents)
 {
     struct buf text;
@@ -38,16 +44,16 @@ static void print_change(const struct call *change, const struct node *documents
 {
     if (documents && !args_has(change->args, "dry-run"))
         change_print_warnings(change->root);
-    else if (documents && publish_wants_yaml(change->args))
+    else if (documents && wants_yaml(change->args))
         print_documents(documents);
     else if (!output_response(change->args, &change->body))
         change_print(change->root);
 }
 
-static void print_site(const struct args *a, const struct node *site,
+static void print_site(const struct call *c, const struct node *site,
                        const struct site_spec *settings)
 {
-    if (output_is_json(a))
+    if (output_is_json(c->args))
         output_node(site);
     else if (settings)
         printf("%.*s\n", STR_ARG(node_text(site, "command")));
@@ -76,10 +82,10 @@ static int list_sites(struct call *c, const struct site_spec *settings)
     const struct node *sites;
     int code;
 
-    if (publish_refuse_settings(c->args, settings, "without a host name") ||
+    if (publish_refuse_settings(c->user, settings, "without a host name") ||
         args_refuse(c->args, "remove dry-run message timeout", "without a host name"))
         return EXIT_USAGE;
-    if (publish_wants_yaml(c->args))
+    if (wants_yaml(c->args))
         return command_usage_error(
             "the sites are listed as text or json; for their documents: weft get all -A "
             "-l " SITE_LABEL " -o yaml");
@@ -94,7 +100,7 @@ static int list_sites(struct call *c, const struct site_spec *settings)
     else
         puts("no site is published; add one with: weft publish HOST --to SERVICE");
     for (const struct node *n = node_first(sites, "items"); n; n = n->next)
-        publish_warn_of_gaps(c->args, n);
+        publish_warn_of_gaps(c->user, n);
     return EXIT_DONE;
 }
 
@@ -113,13 +119,32 @@ static struct site_spec read_settings(const struct args *a, struct arena *arena)
     return site;
 }
 
+static int run_on_site(const struct args *a, struct site_spec *site, publish_fn *action)
+{
+    const struct publish_front front = {.show_change = print_change,
+                                        .show_site = print_site,
+                                        .show_refused = print_refused,
+                                        .read_file = file_read_input,
+                                        .waits = true,
+                                        .exports = wants_yaml(a)};
+    struct order_options options = {.is_dry_run = args_has(a, "dry-run"),
+                                    .message = args_text(a, "message", NULL)};
+    const bool removes = args_has(a, "remove");
+    const int code = change_read_timeout(a, &options.wait_ms);
+
+    if (code >= 0)
+        return code;
+    if (front.exports && (removes || !options.is_dry_run))
+        return command_usage_error("-o yaml prints the documents of a site instead of storing "
+                                   "them, and needs --dry-run");
+    if ((options.is_dry_run && args_refuse(a, "timeout", "with --dry-run")) ||
+        (removes && args_refuse(a, "timeout", "with --remove")))
+        return EXIT_USAGE;
+    return action(&a->user, &options, site, &front);
+}
+
 static int publish_run(const struct args *a)
 {
-    static const struct publish_front front = {.show_change = print_change,
-                                               .show_site = print_site,
-                                               .show_refused = print_refused,
-                                               .read_file = file_read_input,
-                                               .waits = true};
     struct site_spec site;
     struct call c;
 
@@ -128,12 +153,12 @@ static int publish_run(const struct args *a)
     if (a->rest_count == 0)
         return call_done(&c, list_sites(&c, &site));
     if (args_has(a, "remove"))
-        return call_done(&c, publish_remove(a, &site, &front));
+        return call_done(&c, run_on_site(a, &site, publish_remove));
     if (site.first != site.last || args_has(a, "dry-run"))
-        return call_done(&c, publish_change(a, &site, &front));
+        return call_done(&c, run_on_site(a, &site, publish_change));
     if (args_refuse(a, "message timeout", "without a change"))
         return call_done(&c, EXIT_USAGE);
-    return call_done(&c, publish_show(a, &site, &front));
+    return call_done(&c, run_on_site(a, &site, publish_show));
 }
 
 /* clang-format off */

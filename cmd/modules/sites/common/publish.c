@@ -1,8 +1,6 @@
 #include "cmd/modules/sites/common/publish.h"
 
-#include "cmd/cli/get_pages.h"
-#include "cmd/cli/screen.h"
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "cmd/modules/sites/common/publish_calls.h"
 #include "cmd/modules/sites/common/publish_secure.h"
 #include "cmd/modules/sites/common/publish_undo.h"
@@ -10,7 +8,7 @@
 #include "cmd/modules/sites/plan/plan.h"
 #include "cmd/operation/change_wait.h"
 #include "cmd/operation/tree.h"
-#include "mesh/base/duration.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/kinds/site.h"
 #include "pki/cert.h"
@@ -20,7 +18,8 @@
 #define HOSTS_MS   3000   /* for the hosts of a restriction, at least */
 
 struct publication {
-    const struct args *args;
+    const struct api_user *user;
+    const struct order_options *options;
     const struct publish_front *front;
     struct arena arena; /* of what outlasts an attempt */
     struct call call;   /* its arena holds the responses of one attempt */
@@ -35,14 +34,9 @@ struct publication {
     struct site_change change;
 };
 
-bool publish_wants_yaml(const struct args *a)
-{
-    return strcmp(args_text(a, "output", ""), "yaml") == 0;
-}
-
 static bool waits(const struct publication *p)
 {
-    return p->front->waits || args_has(p->args, "timeout");
+    return p->front->waits || p->options->wait_ms > 0;
 }
 
 /* ---- the request ---- */
@@ -57,14 +51,15 @@ static bool names_backend(const struct publication *p)
     return sets(p, SET_TO) || sets(p, SET_PATH) || sets(p, SET_STRIP_PATH);
 }
 
-bool publish_refuse_settings(const struct args *a, const struct site_spec *site, const char *where)
+bool publish_refuse_settings(const struct api_user *user, const struct site_spec *site,
+                             const char *where)
 {
     bool has_any = false;
 
     for (const struct site_value *v = site->first; v; v = v->next) {
         if (v->setting == SET_HOSTS)
             continue;
-        tell(a, TELL_ERROR, "--%s has no effect %s", site_settings[v->setting].flag, where);
+        tell(user, TELL_ERROR, "--%s has no effect %s", site_settings[v->setting].flag, where);
         has_any = true;
     }
     return has_any;
@@ -75,14 +70,14 @@ static const char *find_obstacle(struct publication *p, enum site_setting id)
 {
     const struct site_setting_row *row = &site_settings[id];
 
-    if (site_settings[row->removal].kind == FLAG_SWITCH && sets(p, row->removal))
+    if (site_settings[row->removal].kind == SITE_SWITCH && sets(p, row->removal))
         return arena_printf(&p->arena, "with --%s", site_settings[row->removal].flag).p;
     if ((id == SET_EMAIL || id == SET_ACME_DIRECTORY || id == SET_ACME_CA) &&
         sets(p, SET_CREDENTIAL))
         return "with --credential";
     if (id == SET_NAMESPACE && !names_backend(p))
         return "without a service";
-    if (id == SET_RENEW && args_has(p->args, "dry-run"))
+    if (id == SET_RENEW && p->options->is_dry_run)
         return "with --dry-run";
     return id == SET_RENEW && !waits(p) ? "without a wait" : NULL;
 }
@@ -118,40 +113,28 @@ static int read_value(struct publication *p, struct site_value *v)
     uint64_t n;
 
     if (obstacle)
-        return tell_error(p->args, EXIT_USAGE, "--%s has no effect %s",
+        return tell_error(p->user, EXIT_USAGE, "--%s has no effect %s",
                           site_settings[v->setting].flag, obstacle);
     if (v->setting == SET_HOSTS && site_read_host(v->text, &p->arena, &v->text, &err))
-        return tell_error(p->args, EXIT_USAGE, "%s", err.text);
+        return tell_error(p->user, EXIT_USAGE, "%s", err.text);
     if (v->setting == SET_MAX_BODY && !site_read_size(v->text, &n))
-        return tell_error(p->args, EXIT_USAGE,
+        return tell_error(p->user, EXIT_USAGE,
                           "--max-body is a number of bytes, such as 65536, 512K or 10MB");
     if (v->setting == SET_RATE_LIMIT && !site_read_rate(v->text, &n, &interval))
-        return tell_error(p->args, EXIT_USAGE,
+        return tell_error(p->user, EXIT_USAGE,
                           "--rate-limit is a number of requests in a time, such as 10/s or 100/5m");
     if (v->setting == SET_ACME_CA && read_authority(p, &v->text, &err))
-        return tell_failure(p->args, &err);
+        return tell_failure(p->user, &err);
     return -1;
 }
 
 /* Returns -1, or an exit code. */
-static int read_arguments(struct publication *p, bool removes)
+static int read_request(struct publication *p, bool removes)
 {
-    const struct args *a = p->args;
-    int64_t ns = (int64_t)WAIT_MS * 1000000;
     int code = -1;
 
-    if (args_has(a, "timeout") &&
-        (!duration_parse(str_from(args_text(a, "timeout", "")), &ns) || ns < 1000000))
-        return tell_error(p->args, EXIT_USAGE, "--timeout is a duration such as 30s");
-    p->end_ms = screen_now_ms() + ns / 1000000;
-    if (publish_wants_yaml(a) && (removes || !args_has(a, "dry-run")))
-        return tell_error(
-            p->args, EXIT_USAGE,
-            "-o yaml prints the documents of a site instead of storing them, and needs "
-            "--dry-run");
-    if ((args_has(a, "dry-run") && args_refuse(a, "timeout", "with --dry-run")) ||
-        (removes && publish_refuse_settings(a, p->request, "with --remove")) ||
-        (removes && p->front->waits && args_refuse(a, "timeout", "with --remove")))
+    p->end_ms = clock_running_ms() + (p->options->wait_ms ? p->options->wait_ms : WAIT_MS);
+    if (removes && publish_refuse_settings(p->user, p->request, "with --remove"))
         return EXIT_USAGE;
     for (struct site_value *v = p->request->first; v && code < 0; v = v->next)
         code = read_value(p, v);
@@ -222,7 +205,7 @@ static const char *message_of(struct publication *p, const char *suffix)
         arena_printf(&p->call.arena, "weft publish %.*s%s", STR_ARG(p->host), suffix);
 
     return publish_parameter(&p->call, "message",
-                             str_from(args_text(p->args, "message", fallback.p)));
+                             p->options->message ? str_from(p->options->message) : fallback);
 }
 
 /* Apply the plan, if nothing has changed since it was made. May return CHANGED_MEANWHILE. */
@@ -245,7 +228,7 @@ static int make_plan(struct publication *p)
 
     if (code < 0 && !names_backend(p) && !sets(p, SET_REDIRECT) &&
         !site_listed(facts->sites, "hosts", p->host))
-        return tell_error(p->args, EXIT_USAGE, NO_BACKEND);
+        return tell_error(p->user, EXIT_USAGE, NO_BACKEND);
     if (code < 0)
         code = fetch_documents(p, site_label(p->host, &p->call.arena), false);
     if (code >= 0)
@@ -255,7 +238,7 @@ static int make_plan(struct publication *p)
     p->lists = node_new(&p->call.arena, NODE_MAP);
     p->list_code = -1;
     if (site_plan_make(p->request, facts, &p->call.arena, &p->plan, &err) && p->list_code < 0)
-        return tell_failure(p->args, &err);
+        return tell_failure(p->user, &err);
     if (p->list_code >= 0)
         return p->list_code;
     p->guards = node_new(&p->call.arena, NODE_LIST);
@@ -274,14 +257,14 @@ static int review(struct publication *p)
     if (code >= 0)
         return code;
     if (site_check_rivals(dry_run, &err))
-        return tell_failure(p->args, &err);
-    if (sets(p, SET_FORCE) || publish_wants_yaml(p->args) ||
+        return tell_failure(p->user, &err);
+    if (sets(p, SET_FORCE) || p->front->exports ||
         site_check_authorship(publish_own_results(dry_run, &p->call.arena), &p->plan,
                               &p->call.arena, &err) == 0)
         return -1;
     if (p->front->show_refused)
         p->front->show_refused(&p->call);
-    return tell_failure(p->args, &err);
+    return tell_failure(p->user, &err);
 }
 
 /* Say why the change would stay if it broke the site, or return NULL. */
@@ -296,17 +279,17 @@ static const char *reason_to_keep(const struct publication *p)
  * that is made again takes the earlier look, so that it can overtake the changes of others. */
 static void look_before(struct publication *p)
 {
-    const int64_t start_ms = screen_now_ms();
+    const int64_t start_ms = clock_running_ms();
     struct site_change *c = &p->change;
 
     c->label = p->plan.label;
     if (change_count(p->call.root) == 0 || !p->plan.present->first)
         c->before = (struct site_look){0};
     else if (c->before.state == SITE_UNKNOWN)
-        c->before = publish_look(p->args, c, false, &p->arena);
+        c->before = publish_look(p->user, c, false, &p->arena);
     c->kept = reason_to_keep(p);
     c->is_watched = c->before.state == SITE_WORKS && !c->kept && !p->plan.needs_ownership;
-    p->end_ms += screen_now_ms() - start_ms;
+    p->end_ms += clock_running_ms() - start_ms;
 }
 
 /* Plan, review and apply. The response is left in the call. May return CHANGED_MEANWHILE. */
@@ -316,18 +299,18 @@ static int try_change(struct publication *p)
     int code;
 
     (void)call_done(&p->call, 0);
-    call_init(&p->call, p->args);
+    call_init_for(&p->call, p->user);
     code = make_plan(p);
     if (code == -1)
         code = send_plan(p, p->plan.documents, "&dryRun&diff");
     if (code == -1)
         code = review(p);
-    if (code != -1 || args_has(p->args, "dry-run"))
+    if (code != -1 || p->options->is_dry_run)
         return code;
     if (waits(p))
         look_before(p);
     watch = arena_printf(&p->call.arena, "&watch=%lldms",
-                         (long long)MAX(p->end_ms - screen_now_ms(), WAIT_MS))
+                         (long long)MAX(p->end_ms - clock_running_ms(), WAIT_MS))
                 .p;
     code = send_plan(p, p->plan.needs_ownership ? p->plan.present : p->plan.documents,
                      p->change.is_watched ? watch : "");
@@ -340,7 +323,7 @@ static bool holds(void *arg)
     struct publication again = *(struct publication *)arg;
     bool does;
 
-    call_init(&again.call, again.args);
+    call_init_for(&again.call, again.user);
     arena_init(&again.arena);
     does = make_plan(&again) == -1 &&
            publish_apply(&again.call, again.plan.label, again.plan.documents, "&dryRun") == -1 &&
@@ -363,7 +346,7 @@ static int await_guards(struct publication *p, const struct node *site)
         return EXIT_DONE;
     response = node_copy(a, p->call.root);
     tree_put(response, STR("hosts"), p->guards);
-    return change_wait_for_part(p->args, response, MAX(p->end_ms - screen_now_ms(), HOSTS_MS),
+    return change_wait_for_part(p->user, response, MAX(p->end_ms - clock_running_ms(), HOSTS_MS),
                                 true);
 }
 
@@ -379,13 +362,13 @@ static int await_site(struct publication *p)
     c->renews = sets(p, SET_RENEW);
     c->holds = holds;
     c->arg = p;
-    code = publish_wait(p->args, c, p->end_ms - screen_now_ms(), &p->arena, &site);
+    code = publish_wait(p->user, c, p->end_ms - clock_running_ms(), &p->arena, &site);
     if (site)
-        p->front->show_site(p->args, site, NULL);
+        p->front->show_site(&p->call, site, NULL);
     if (code != EXIT_DONE && c->before.state == SITE_WORKS)
-        restored = publish_undo(p->args, c);
+        restored = publish_undo(p->user, c);
     if (restored && p->front->show_undo)
-        p->front->show_undo(p->args, restored);
+        p->front->show_undo(&p->call, restored);
     return code == EXIT_DONE ? await_guards(p, site) : code;
 }
 
@@ -397,7 +380,7 @@ static void show_stored(struct publication *p)
     (void)fetch_sites(p, "");
     site = site_listed(p->facts.sites, "site", p->plan.label);
     if (site)
-        p->front->show_site(p->args, site, NULL);
+        p->front->show_site(&p->call, site, NULL);
 }
 
 static int change_site(struct publication *p)
@@ -406,22 +389,22 @@ static int change_site(struct publication *p)
 
     do
         code = try_change(p);
-    while (code == CHANGED_MEANWHILE && screen_now_ms() < p->end_ms);
+    while (code == CHANGED_MEANWHILE && clock_running_ms() < p->end_ms);
     if (code != -1)
         return code == CHANGED_MEANWHILE ? call_refused(&p->call) : code;
     for (const struct node *n = p->plan.notes->first; n; n = n->next)
-        tell(p->args, TELL_WARNING, "%.*s", STR_ARG(n->text));
+        tell(p->user, TELL_WARNING, "%.*s", STR_ARG(n->text));
     for (const struct node *n = p->plan.kept->first; n; n = n->next)
-        tell(p->args, TELL_NOTE, "%.*s", STR_ARG(n->text));
+        tell(p->user, TELL_NOTE, "%.*s", STR_ARG(n->text));
     p->front->show_change(&p->call, p->plan.documents);
-    if (args_has(p->args, "dry-run"))
+    if (p->options->is_dry_run)
         return EXIT_DONE;
     if (!str_int(node_text(p->call.root, "revision"), 0, INT64_MAX, &p->change.revision))
         return EXIT_UNREACHABLE;
-    code = change_check_hold(p->args, p->call.root);
+    code = change_check_hold(p->user, p->call.root);
     if (code >= 0)
         return code;
-    publish_tell_secured(p->args, &p->plan);
+    publish_tell_secured(p->user, &p->plan);
     if (waits(p))
         return await_site(p);
     show_stored(p);
@@ -440,12 +423,12 @@ static int check_removal(struct publication *p, struct str label)
         if (site ? str_eq(node_text(site, "site"), label) : is_first)
             continue;
         if (is_first)
-            tell(p->args, TELL_ERROR,
+            tell(p->user, TELL_ERROR,
                  "%.*s is a further host of the site %.*s; remove that, or take the host "
                  "from it with --no-host",
                  STR_ARG(p->host), STR_ARG(site_first_host(site)));
         else
-            tell(p->args, TELL_ERROR, "%.*s is no host of the site %.*s; remove one site at a time",
+            tell(p->user, TELL_ERROR, "%.*s is no host of the site %.*s; remove one site at a time",
                  STR_ARG(v->text), STR_ARG(p->host));
         return EXIT_REFUSED;
     }
@@ -476,34 +459,34 @@ static int remove_site(struct publication *p)
     if (code < 0)
         code = fetch_documents(p, label, true);
     if (code < 0 && !node_first(p->facts.stored, "items")) {
-        tell(p->args, TELL_ERROR, "there is no site %.*s; weft publish lists the sites",
+        tell(p->user, TELL_ERROR, "there is no site %.*s; weft publish lists the sites",
              STR_ARG(p->host));
         code = EXIT_NOT_FOUND;
     }
     buf_init(&path, GET_PATH_BYTES);
     buf_printf(&path, "/v1/all?%s%s", select_by_label(p, label) + 1, message_of(p, " --remove"));
     add_namespace(p->facts.stored, &path);
-    buf_adds(&path, args_has(p->args, "dry-run") ? "&dryRun&diff" : "");
-    buf_adds(&path, args_has(p->args, "timeout") ? "&hosts=away" : "");
+    buf_adds(&path, p->options->is_dry_run ? "&dryRun&diff" : "");
+    buf_adds(&path, p->options->wait_ms ? "&hosts=away" : "");
     if (code < 0)
         code = call_ask(&p->call, "DELETE", buf_str(&path), "application/json", "application/json",
                         STR_NONE);
     if (code < 0) {
         p->front->show_change(&p->call, NULL);
-        code = change_check_hold(p->args, p->call.root);
+        code = change_check_hold(p->user, p->call.root);
     }
-    if (code < 0 && args_has(p->args, "timeout"))
-        code = change_wait(p->args, p->call.root, p->end_ms - screen_now_ms(), true);
+    if (code < 0 && p->options->wait_ms)
+        code = change_wait(p->user, p->call.root, p->end_ms - clock_running_ms(), true);
     buf_done(&path);
     return code < 0 ? EXIT_DONE : code;
 }
 
-void publish_warn_of_gaps(const struct args *a, const struct node *site)
+void publish_warn_of_gaps(const struct api_user *user, const struct node *site)
 {
     for (const struct node *n = node_first(site, "gaps"); n; n = n->next)
-        tell(a, TELL_WARNING, "%.*s", STR_ARG(n->text));
+        tell(user, TELL_WARNING, "%.*s", STR_ARG(n->text));
     if (node_text(site, "problem").n)
-        tell(a, TELL_WARNING, "%.*s", STR_ARG(node_text(site, "problem")));
+        tell(user, TELL_WARNING, "%.*s", STR_ARG(node_text(site, "problem")));
 }
 
 static int show_site(struct publication *p)
@@ -518,7 +501,7 @@ static int show_site(struct publication *p)
     if (code >= 0)
         return code;
     if (!site) {
-        tell(p->args, TELL_ERROR, "there is no site %.*s yet; " NO_BACKEND "", STR_ARG(p->host));
+        tell(p->user, TELL_ERROR, "there is no site %.*s yet; " NO_BACKEND "", STR_ARG(p->host));
         return EXIT_NOT_FOUND;
     }
     for (const struct node *h = node_first(site, "hosts"); h; h = h->next) {
@@ -532,40 +515,44 @@ static int show_site(struct publication *p)
     settings = site_show(p->host, &p->facts, a, &text);
     shown = node_copy(a, site);
     node_set(shown, STR("command"), node_string(a, buf_str(&text)));
-    p->front->show_site(p->args, shown, &settings);
+    p->front->show_site(&p->call, shown, &settings);
     buf_done(&text);
-    publish_warn_of_gaps(p->args, site);
+    publish_warn_of_gaps(p->user, site);
     return EXIT_DONE;
 }
 
 /* ---- all ---- */
 
-static int run(const struct args *a, struct site_spec *site, const struct publish_front *front,
+static int run(const struct api_user *user, const struct order_options *options,
+               struct site_spec *site, const struct publish_front *front,
                int (*action)(struct publication *p))
 {
-    struct publication p = {.args = a, .front = front, .request = site};
+    struct publication p = {.user = user, .options = options, .front = front, .request = site};
     int code;
 
     arena_init(&p.arena);
-    call_init(&p.call, a);
-    code = read_arguments(&p, action == remove_site);
+    call_init_for(&p.call, user);
+    code = read_request(&p, action == remove_site);
     if (code < 0)
         code = action(&p);
     arena_done(&p.arena);
     return call_done(&p.call, code);
 }
 
-int publish_change(const struct args *a, struct site_spec *site, const struct publish_front *front)
+int publish_change(const struct api_user *user, const struct order_options *options,
+                   struct site_spec *site, const struct publish_front *front)
 {
-    return run(a, site, front, change_site);
+    return run(user, options, site, front, change_site);
 }
 
-int publish_remove(const struct args *a, struct site_spec *site, const struct publish_front *front)
+int publish_remove(const struct api_user *user, const struct order_options *options,
+                   struct site_spec *site, const struct publish_front *front)
 {
-    return run(a, site, front, remove_site);
+    return run(user, options, site, front, remove_site);
 }
 
-int publish_show(const struct args *a, struct site_spec *site, const struct publish_front *front)
+int publish_show(const struct api_user *user, const struct order_options *options,
+                 struct site_spec *site, const struct publish_front *front)
 {
-    return run(a, site, front, show_site);
+    return run(user, options, site, front, show_site);
 }

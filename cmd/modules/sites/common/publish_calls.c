@@ -1,6 +1,6 @@
 #include "cmd/modules/sites/common/publish_calls.h"
 
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "cmd/modules/sites/plan/plan.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
@@ -36,7 +36,7 @@ int publish_fetch(struct call *c, const char *path, const char *filter)
     struct err err;
 
     if (publish_get(c, path, filter, &err))
-        return tell_failure(c->args, &err);
+        return tell_failure(c->user, &err);
     return c->status == 200 ? -1 : call_refused(c);
 }
 
@@ -60,7 +60,7 @@ int publish_apply(struct call *c, struct str label, const struct node *documents
                    "application/json", "application/json", buf_str(&body), &err);
     buf_done(&body);
     if (rc)
-        return tell_failure(c->args, &err);
+        return tell_failure(c->user, &err);
     if (c->status == 412)
         return CHANGED_MEANWHILE;
     return c->status < 300 ? -1 : call_refused(c);

@@ -5,7 +5,7 @@
  */
 #pragma once
 
-#include "cmd/cli/call.h"
+#include "cmd/common/call.h"
 
 #define CHANGED_MEANWHILE (-2)
 

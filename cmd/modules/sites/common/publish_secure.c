@@ -1,6 +1,6 @@
 #include "cmd/modules/sites/common/publish_secure.h"
 
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "cmd/modules/sites/common/publish_calls.h"
 #include "cmd/operation/secure_policy.h"
 #include "cmd/operation/tree.h"
@@ -157,7 +157,7 @@ static int add_policy(struct securing *s, const struct node *open)
     old = find_policy(stored, open);
     owner = node_text(old, "metadata.annotations.weft/owner");
     if (owner.n && !s->is_forced)
-        return tell_error(c->args, EXIT_CONFLICT,
+        return tell_error(c->user, EXIT_CONFLICT,
                           "PeerAuthentication %.*s/%.*s lets callers outside the mesh bypass the "
                           "restrictions, and belongs to the owner %.*s; make it STRICT there, or "
                           "add --force",
@@ -181,7 +181,7 @@ static int refuse_outside(struct securing *s, struct str host, struct str shown)
 {
     if (s->is_forced || map_get(&s->restricted, host))
         return -1;
-    return tell_error(s->call->args, EXIT_CONFLICT,
+    return tell_error(s->call->user, EXIT_CONFLICT,
                       "whoever reaches %.*s bypasses the restrictions of the site, and weft cannot "
                       "close a backend outside the mesh; make it a service and name that, or let a "
                       "firewall admit only the gateway and add --force",
@@ -231,7 +231,7 @@ static int check_guards(struct securing *s, const struct map *hosts, struct str 
         code = publish_fetch(c, arena_printf(&c->arena, "/v1/hosts/%.*s", STR_ARG(e->key)).p, "");
         if (code < 0 && (tree_has(c->root, "version", STR("envoy")) ||
                          tree_has(c->root, "capture", STR("off"))))
-            code = tell_error(c->args, EXIT_CONFLICT,
+            code = tell_error(c->user, EXIT_CONFLICT,
                               "whoever reaches port %.*s of %.*s bypasses the restrictions of the "
                               "site, and that host has no guard to close it; bind the program to "
                               "127.0.0.1 and add --force",
@@ -354,11 +354,11 @@ int publish_secure(struct call *c, struct site_plan *plan, bool is_forced, bool 
 
 /* ---- callers ---- */
 
-static void tell_caller(const struct args *a, const struct node *caller)
+static void tell_caller(const struct api_user *user, const struct node *caller)
 {
     const struct str host = node_text(caller, "host");
 
-    tell(a, TELL_ERROR,
+    tell(user, TELL_ERROR,
          "%.*s%s%.*s%s has called port %.*s of %.*s on %.*s in plaintext, last at %.*s",
          STR_ARG(node_text(caller, "address")), host.n ? " (" : "", STR_ARG(host),
          host.n ? ")" : "", STR_ARG(node_text(caller, "port")),
@@ -377,13 +377,13 @@ int publish_check_callers(const struct call *c)
     if (!secure_has_findings(c->root))
         return -1;
     for (unsigned i = 0; caller && i < CALLERS_SHOWN; i++, caller = caller->next)
-        tell_caller(c->args, caller);
+        tell_caller(c->user, caller);
     for (unsigned i = 0; host && i < CALLERS_SHOWN; i++, host = host->next)
-        tell(c->args, TELL_ERROR,
+        tell(c->user, TELL_ERROR,
              "it is not known who calls the host %.*s in plaintext: its agent is away, or it runs "
              "Envoy, which does not report callers",
              STR_ARG(host->text));
-    return tell_error(c->args, EXIT_CONFLICT,
+    return tell_error(c->user, EXIT_CONFLICT,
                       "nothing was changed: the backends of a restricted site must refuse callers "
                       "outside the mesh. %s with weft secure %.*s -n %.*s, and then repeat this "
                       "command",
@@ -404,10 +404,10 @@ const struct node *publish_own_results(const struct node *response, struct arena
     return own;
 }
 
-void publish_tell_secured(const struct args *a, const struct site_plan *plan)
+void publish_tell_secured(const struct api_user *user, const struct site_plan *plan)
 {
     for (const struct node *n = plan->documents->first; (n = next_of_kind(n, KIND)); n = n->next)
-        tell(a, TELL_FACT,
+        tell(user, TELL_FACT,
              "PeerAuthentication %.*s/%.*s now requires mutual TLS, so that nobody bypasses the "
              "restrictions of the site",
              STR_ARG(node_text(n, "metadata.namespace")), STR_ARG(node_text(n, "metadata.name")));

@@ -7,7 +7,7 @@
  */
 #pragma once
 
-#include "cmd/cli/call.h"
+#include "cmd/common/call.h"
 #include "cmd/modules/sites/plan/plan.h"
 
 /* Add the PeerAuthentications to the documents of the plan, and the names of the hosts that must
@@ -20,4 +20,4 @@ int publish_secure(struct call *c, struct site_plan *plan, bool is_forced, bool 
 int publish_check_callers(const struct call *c);
 /* Return a response that has only the results for the site's own documents. */
 const struct node *publish_own_results(const struct node *response, struct arena *a);
-void publish_tell_secured(const struct args *a, const struct site_plan *plan);
+void publish_tell_secured(const struct api_user *user, const struct site_plan *plan);

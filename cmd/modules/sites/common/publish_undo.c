@@ -1,6 +1,6 @@
 #include "cmd/modules/sites/common/publish_undo.h"
 
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "cmd/modules/sites/common/publish_calls.h"
 #include "cmd/modules/sites/plan/plan.h"
 #include "cmd/operation/change_wait.h"
@@ -42,15 +42,15 @@ static int try_undo(struct call *call, const struct site_change *c, bool may_app
 static void report_undone(struct call *call, struct str label, int64_t revision)
 {
     const struct site_change undo = {.label = label, .revision = revision};
-    const bool works = publish_look(call->args, &undo, true, &call->arena).state == SITE_WORKS;
+    const bool works = publish_look(call->user, &undo, true, &call->arena).state == SITE_WORKS;
 
-    tell(call->args, TELL_ERROR,
+    tell(call->user, TELL_ERROR,
          "the site worked before this change, so revision %lld has undone it%s; --force "
          "keeps such a change",
          (long long)revision, works ? "" : ", but the site does not answer yet");
 }
 
-int64_t publish_undo(const struct args *a, const struct site_change *c)
+int64_t publish_undo(const struct api_user *user, const struct site_change *c)
 {
     int code = CHANGED_MEANWHILE;
     const char *kept = c->kept;
@@ -58,8 +58,8 @@ int64_t publish_undo(const struct args *a, const struct site_change *c)
     int64_t restored = 0;
     struct call call;
 
-    call_init(&call, a);
-    seen = publish_look(a, c, false, &call.arena);
+    call_init_for(&call, user);
+    seen = publish_look(user, c, false, &call.arena);
     for (unsigned i = 0; code == CHANGED_MEANWHILE && i < UNDO_TRIES; i++)
         code = try_undo(&call, c, seen.state == SITE_FAILS && !kept, &restored);
     if (seen.state == SITE_WORKS)
@@ -70,15 +70,15 @@ int64_t publish_undo(const struct args *a, const struct site_change *c)
     if (restored)
         report_undone(&call, c->label, restored);
     else if (seen.state == SITE_FAILS && code == EXIT_CONFLICT)
-        tell(a, TELL_ERROR, "the site worked before this change, which stays %s; see weft history",
-             kept);
+        tell(user, TELL_ERROR,
+             "the site worked before this change, which stays %s; see weft history", kept);
     else if (seen.state == SITE_FAILS)
         tell(
-            a, TELL_ERROR,
+            user, TELL_ERROR,
             "the site worked before this change, which stays %s; to take it back: weft revert %lld",
             kept, (long long)c->revision);
     else if (seen.state == SITE_UNKNOWN)
-        tell(a, TELL_ERROR,
+        tell(user, TELL_ERROR,
              "whether the site works with this change could not be checked%s; to take it back: "
              "weft revert %lld",
              c->is_watched ? " yet, so the server goes on with that" : "", (long long)c->revision);

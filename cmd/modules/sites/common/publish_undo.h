@@ -9,4 +9,4 @@
 #include "cmd/modules/sites/common/publish_wait.h"
 
 /* Returns the revision that has restored the former documents, or 0. */
-int64_t publish_undo(const struct args *a, const struct site_change *c);
+int64_t publish_undo(const struct api_user *user, const struct site_change *c);

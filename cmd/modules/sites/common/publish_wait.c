@@ -1,11 +1,11 @@
 #include "cmd/modules/sites/common/publish_wait.h"
 
-#include "cmd/cli/host_verdict.h"
-#include "cmd/cli/screen.h"
-#include "cmd/cli/tell.h"
+#include "cmd/common/host_verdict.h"
+#include "cmd/common/tell.h"
 #include "cmd/modules/sites/common/publish_calls.h"
 #include "cmd/modules/sites/plan/plan.h"
 #include "cmd/operation/tree.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/format/json_writer.h"
@@ -28,7 +28,7 @@
 enum { REPEAT = -2, NEXT_STEP = -1 };
 
 struct site_wait {
-    const struct args *args;
+    const struct api_user *user;
     const struct site_change *change;
     int64_t revision;   /* that the gateways need */
     int64_t failing_ms; /* since when the site fails; 0: it has not */
@@ -95,7 +95,7 @@ static void add_name(struct buf *list, struct str name)
 /* Note a failure, and return whether it may still pass by itself. */
 static bool is_within(struct site_wait *w, int64_t patience_ms)
 {
-    const int64_t now_ms = screen_now_ms();
+    const int64_t now_ms = clock_running_ms();
 
     w->failing_ms = w->failing_ms ? w->failing_ms : now_ms;
     return !w->is_look && now_ms - w->failing_ms < patience_ms;
@@ -114,7 +114,7 @@ static void warn_of_envoy(struct site_wait *w, const struct node *host)
 
         if (map_put(&w->told, line, w))
             continue;
-        tell(w->args, TELL_WARNING, "%s", line.p);
+        tell(w->user, TELL_WARNING, "%s", line.p);
     }
 }
 
@@ -451,20 +451,20 @@ static int report_success(struct site_wait *w)
     const struct node *certificate = node_get(w->site, STR("certificate"));
 
     if (w->away.n)
-        tell(w->args, TELL_WARNING, "these hosts of the gateway are not connected: %s",
+        tell(w->user, TELL_WARNING, "these hosts of the gateway are not connected: %s",
              buf_cstr(&w->away));
     if (node_text(certificate, "problem").n)
-        tell(w->args, TELL_WARNING, "the certificate cannot be renewed or extended: %.*s",
+        tell(w->user, TELL_WARNING, "the certificate cannot be renewed or extended: %.*s",
              STR_ARG(node_text(certificate, "problem")));
     if (w->unchecked)
-        tell(w->args, TELL_FACT, "the response of the backend was not checked, because %s",
+        tell(w->user, TELL_FACT, "the response of the backend was not checked, because %s",
              w->unchecked);
     else if (former_status && former_status < 400 && w->status >= 400 && w->status != 429)
-        tell(w->args, TELL_WARNING,
+        tell(w->user, TELL_WARNING,
              "the site answered with status %u before this change, and now with "
              "%u; undo it with: weft revert %lld",
              former_status, w->status, (long long)w->revision);
-    tell(w->args, TELL_RESULT, "https://%.*s/ is served by %s; the certificate ends %.*s",
+    tell(w->user, TELL_RESULT, "https://%.*s/ is served by %s; the certificate ends %.*s",
          STR_ARG(site_first_host(w->site)), buf_cstr(&w->serving), STR_ARG(end_date(certificate)));
     return EXIT_DONE;
 }
@@ -520,24 +520,24 @@ static void report_failure(const struct site_wait *w)
     buf_init(&text, 4 * w->why.n + 2);
     while (str_next(&rest, '\n', &line)) {
         buf_adds(&text, text.n ? "\n" : "");
-        screen_text(&text, line);
+        tell_escape(&text, line);
     }
     if (text.n)
-        tell(w->args, TELL_ERROR, "the documents of %.*s are stored, but %s",
+        tell(w->user, TELL_ERROR, "the documents of %.*s are stored, but %s",
              STR_ARG(w->change->label), buf_cstr(&text));
     buf_done(&text);
 }
 
-struct site_look publish_look(const struct args *a, const struct site_change *c, bool awaits_repair,
-                              struct arena *arena)
+struct site_look publish_look(const struct api_user *user, const struct site_change *c,
+                              bool awaits_repair, struct arena *arena)
 {
-    const int64_t end_ms = screen_now_ms() + (awaits_repair ? REPAIR_MS : STARTING_MS);
-    struct site_wait w = {.args = a, .change = c, .revision = c->revision, .is_look = true};
+    const int64_t end_ms = clock_running_ms() + (awaits_repair ? REPAIR_MS : STARTING_MS);
+    struct site_wait w = {.user = user, .change = c, .revision = c->revision, .is_look = true};
     struct site_look seen;
 
     open_wait(&w);
     do {
-        call_init(&w.call, a);
+        call_init_for(&w.call, user);
         if (run_round(&w, look_steps) == NEXT_STEP)
             seen = (struct site_look){SITE_WORKS, w.status, node_copy(arena, w.site)};
         else
@@ -545,33 +545,33 @@ struct site_look publish_look(const struct args *a, const struct site_change *c,
                                           w.site && !w.lacks_revision ? SITE_FAILS : SITE_UNKNOWN};
         (void)call_done(&w.call, 0);
     } while ((awaits_repair ? seen.state != SITE_WORKS : w.lacks_revision) &&
-             screen_now_ms() < end_ms && call_pause(a, 2 * POLL_FIRST_MS));
+             clock_running_ms() < end_ms && call_pause(user, 2 * POLL_FIRST_MS));
     close_wait(&w);
     return seen;
 }
 
-int publish_wait(const struct args *a, const struct site_change *c, int64_t timeout_ms,
+int publish_wait(const struct api_user *user, const struct site_change *c, int64_t timeout_ms,
                  struct arena *arena, const struct node **site)
 {
     struct site_wait w = {
-        .args = a, .change = c, .revision = c->revision, .has_ordered = c->is_of_server};
-    const int64_t start_ms = screen_now_ms();
+        .user = user, .change = c, .revision = c->revision, .has_ordered = c->is_of_server};
+    const int64_t start_ms = clock_running_ms();
     int result = REPEAT;
 
     open_wait(&w);
     for (int64_t pause_ms = POLL_FIRST_MS; result == REPEAT;
          pause_ms = MIN(pause_ms * 3 / 2, POLL_MAX_MS)) {
-        call_init(&w.call, a);
+        call_init_for(&w.call, user);
         result = run_round(&w, wait_steps);
-        if (result == REPEAT && screen_now_ms() - start_ms >= timeout_ms)
+        if (result == REPEAT && clock_running_ms() - start_ms >= timeout_ms)
             result = EXIT_TIMEOUT;
         if (result == REPEAT) {
-            tell_progress(a, arena_printf(&w.call.arena, "waiting (%lld s): %s",
-                                          (long long)(screen_now_ms() - start_ms) / 1000,
-                                          buf_cstr(&w.why)));
-            result = call_pause(a, pause_ms) ? REPEAT : EXIT_TIMEOUT;
+            tell_progress(user, arena_printf(&w.call.arena, "waiting (%lld s): %s",
+                                             (long long)(clock_running_ms() - start_ms) / 1000,
+                                             buf_cstr(&w.why)));
+            result = call_pause(user, pause_ms) ? REPEAT : EXIT_TIMEOUT;
         } else {
-            tell_progress(a, STR_NONE);
+            tell_progress(user, STR_NONE);
             report_failure(&w);
             *site = w.site ? node_copy(arena, w.site) : NULL;
         }

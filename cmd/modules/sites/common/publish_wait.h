@@ -8,7 +8,7 @@
  */
 #pragma once
 
-#include "cmd/cli/call.h"
+#include "cmd/common/call.h"
 
 /* What a visitor finds. It is unknown while a connected gateway lacks the site's revision. */
 struct site_look {
@@ -36,10 +36,10 @@ struct site_change {
  * certificate has to be for the hosts that it was for before, or else for the first host. A short
  * time is given for the result to be known, or with `awaits_repair` to be good. It lives in
  * `arena`. */
-struct site_look publish_look(const struct args *a, const struct site_change *c, bool awaits_repair,
-                              struct arena *arena);
+struct site_look publish_look(const struct api_user *user, const struct site_change *c,
+                              bool awaits_repair, struct arena *arena);
 /* `*site` becomes the last item of /v1/sites, in `arena`, or NULL. */
-int publish_wait(const struct args *a, const struct site_change *c, int64_t timeout_ms,
+int publish_wait(const struct api_user *user, const struct site_change *c, int64_t timeout_ms,
                  struct arena *arena, const struct node **site);
 /* Tell the server that it need not watch the change any longer. */
 void publish_confirm(struct call *call, const struct site_change *c);

@@ -189,7 +189,7 @@ static bool needs_quotes(struct str word)
 
 void site_show_value(struct planner *p, enum site_setting id, struct str value)
 {
-    if (value.n > 0 || site_settings[id].kind == FLAG_SWITCH)
+    if (value.n > 0 || site_settings[id].kind == SITE_SWITCH)
         site_add(&p->shown, id, value, p->a);
 }
 

@@ -1,9 +1,9 @@
 #include "cmd/modules/sites/plan/settings.h"
 
 const struct site_setting_row site_settings[SITE_SETTINGS] = {
-    [SET_HOSTS] = {"hosts", NULL, FLAG_REPEATED, SET_NO_HOST, 0},
+    [SET_HOSTS] = {"hosts", NULL, SITE_REPEATED, SET_NO_HOST, 0},
 #define SETTING(id, member, flag, letter, kind, value, removal, separator, help)                   \
-    [SET_##id] = {member, flag, FLAG_##kind, SET_##removal, separator},
+    [SET_##id] = {member, flag, SITE_##kind, SET_##removal, separator},
 #include "cmd/modules/sites/plan/settings.def"
 #undef SETTING
 };

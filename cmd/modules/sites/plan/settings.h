@@ -5,7 +5,6 @@
  */
 #pragma once
 
-#include "cmd/cli/command.h"
 #include "mesh/base/arena.h"
 
 enum site_setting {
@@ -17,9 +16,11 @@ enum site_setting {
     SITE_SETTINGS
 };
 
+enum site_kind { SITE_SWITCH, SITE_TEXT, SITE_REPEATED };
+
 extern const struct site_setting_row {
     const char *member, *flag;
-    enum flag_kind kind;
+    enum site_kind kind;
     enum site_setting removal;
     char separator;
 } site_settings[SITE_SETTINGS];

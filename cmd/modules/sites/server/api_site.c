@@ -1,5 +1,5 @@
 /* Turns a request into the arguments of weft publish, and its results into the response. */
-#include "cmd/cli/tell.h"
+#include "cmd/common/tell.h"
 #include "cmd/modules/sites/common/publish.h"
 #include "cmd/modules/sites/server/api_sites.h"
 #include "cmd/operation/tree.h"
@@ -39,7 +39,7 @@ static void add_member(struct site_spec *site, const struct node *member, struct
         if (id != SET_HOSTS || !str_eq_nocase(n->text, site->first->text))
             site_add(site, id, n->text, a);
     }
-    if (site_settings[id].kind == FLAG_TEXT)
+    if (site_settings[id].kind == SITE_TEXT)
         site_add(site, id, member->text, a);
     if (member->kind == NODE_BOOL && str_eq(member->text, STR("true")))
         site_add(site, id, STR_NONE, a);
@@ -48,18 +48,18 @@ static void add_member(struct site_spec *site, const struct node *member, struct
 }
 
 /* The dispatcher has checked the body against its table. Returns -1, or an exit code. */
-static int read_body(const struct args *a, struct arena *arena, struct site_spec *out)
+static int read_body(const struct api_user *user, const struct operation_input *in, struct arena *arena, struct site_spec *out)
 {
     size_t count = 0;
 
-    site_add(out, SET_HOSTS, str_from(a->rest[0]), arena);
-    for (const struct node *n = operation_input(a)->first; n; n = n->next)
+    site_add(out, SET_HOSTS, str_from(in->params[0]), arena);
+    for (const struct node *n = in->body->first; n; n = n->next)
         add_member(out, n, arena);
     for (const struct site_value *v = out->first; v; v = v->next) {
         if (str_has(v->text, '\0'))
-            return tell_error(a, EXIT_USAGE, "a value has the character NUL");
+            return tell_error(user, EXIT_USAGE, "a value has the character NUL");
         if (++count > SITE_VALUES_MAX)
-            return tell_error(a, EXIT_USAGE, "the request has more than %u values",
+            return tell_error(user, EXIT_USAGE, "the request has more than %u values",
                               SITE_VALUES_MAX);
     }
     return -1;
@@ -73,11 +73,11 @@ static struct node *body_of(const struct site_spec *site, struct arena *a)
     for (const struct site_value *v = site->first; v; v = v->next) {
         const struct site_setting_row *row = &site_settings[v->setting];
 
-        if (row->kind == FLAG_REPEATED)
+        if (row->kind == SITE_REPEATED)
             tree_add_text(a, body, row->member, v->text);
         else
             tree_put(body, str_from(row->member),
-                     row->kind == FLAG_SWITCH ? node_bool(a, true) : node_string(a, v->text));
+                     row->kind == SITE_SWITCH ? node_bool(a, true) : node_string(a, v->text));
     }
     return body;
 }
@@ -85,37 +85,37 @@ static struct node *body_of(const struct site_spec *site, struct arena *a)
 static void show_change(const struct call *change, const struct node *documents)
 {
     (void)documents; /* the results have their differences */
-    operation_show_change(change->args, change->root);
+    operation_show_change(change->user, change->root);
 }
 
 /* A site that is read is the response; one that was changed is a member of it. */
-static void show_site(const struct args *a, const struct node *site,
+static void show_site(const struct call *c, const struct node *site,
                       const struct site_spec *settings)
 {
     struct arena arena;
 
     if (!settings) {
-        operation_show(a, STR("site"), site);
+        operation_show(c->user, STR("site"), site);
         return;
     }
     for (const struct node *n = site->first; n; n = n->next)
-        operation_show(a, n->key, n);
+        operation_show(c->user, n->key, n);
     arena_init(&arena);
-    operation_show(a, STR("settings"), body_of(settings, &arena));
+    operation_show(c->user, STR("settings"), body_of(settings, &arena));
     arena_done(&arena);
 }
 
 static void show_refused(const struct call *dry_run)
 {
-    operation_show(dry_run->args, STR("forcedResults"), node_path(dry_run->root, "results"));
+    operation_show(dry_run->user, STR("forcedResults"), node_path(dry_run->root, "results"));
 }
 
-static void show_undo(const struct args *a, int64_t revision)
+static void show_undo(const struct call *c, int64_t revision)
 {
     struct arena arena;
 
     arena_init(&arena);
-    operation_show(a, STR("undoneBy"), node_number(&arena, revision));
+    operation_show(c->user, STR("undoneBy"), node_number(&arena, revision));
     arena_done(&arena);
 }
 
@@ -124,56 +124,46 @@ static const struct publish_front site_front = {.show_change = show_change,
                                                 .show_refused = show_refused,
                                                 .show_undo = show_undo};
 
-static int run_on_site(const struct args *a, publish_fn *action)
+static int run_on_site(const struct api_user *user, const struct operation_input *in, publish_fn *action)
 {
     struct site_spec site = {0};
     struct arena arena;
     int code;
 
     arena_init(&arena);
-    code = read_body(a, &arena, &site);
+    code = read_body(user, in, &arena, &site);
     if (code < 0)
-        code = action(a, &site, &site_front);
+        code = action(user, &in->options, &site, &site_front);
     arena_done(&arena);
     return code;
 }
 
-static int read_site(const struct args *a)
+static int read_site(const struct api_user *user, const struct operation_input *in)
 {
-    return run_on_site(a, publish_show);
+    return run_on_site(user, in, publish_show);
 }
 
-static int change_site(const struct args *a)
+static int change_site(const struct api_user *user, const struct operation_input *in)
 {
-    return run_on_site(a, publish_change);
+    return run_on_site(user, in, publish_change);
 }
 
-static int remove_site(const struct args *a)
+static int remove_site(const struct api_user *user, const struct operation_input *in)
 {
-    return run_on_site(a, publish_remove);
-}
-
-static void start_on_site(struct api_call *c, operation_fn *run)
-{
-    struct operation *o = operation_new(c);
-
-    if (!o)
-        return;
-    operation_add_argument(o, c->params[0]);
-    operation_start(o, run);
+    return run_on_site(user, in, publish_remove);
 }
 
 void api_get_site(struct api_call *c)
 {
-    start_on_site(c, read_site);
+    operation_start(c, read_site);
 }
 
 void api_put_site(struct api_call *c)
 {
-    start_on_site(c, change_site);
+    operation_start(c, change_site);
 }
 
 void api_delete_site(struct api_call *c)
 {
-    start_on_site(c, remove_site);
+    operation_start(c, remove_site);
 }

@@ -32,9 +32,9 @@ int site_watch_read(struct api_call *c, struct change *x, struct site_watch *out
     return 0;
 }
 
-static int watch(const struct args *a)
+static int watch(const struct api_user *user, const struct operation_input *in)
 {
-    const struct node *input = operation_input(a), *site = NULL;
+    const struct node *input = in->body, *site = NULL;
     const struct site_change c = {.label = node_text(input, "site.site"),
                                   .revision = (int64_t)node_uint(input, "revision"),
                                   .former = node_path(input, "former"),
@@ -44,12 +44,12 @@ static int watch(const struct args *a)
     struct arena arena;
     int code;
 
-    if (!call_pause(a, HEAD_START_MS))
+    if (!call_pause(user, HEAD_START_MS))
         return EXIT_DONE;
     arena_init(&arena);
-    code = publish_wait(a, &c, (int64_t)node_uint(input, "timeoutMs"), &arena, &site);
+    code = publish_wait(user, &c, (int64_t)node_uint(input, "timeoutMs"), &arena, &site);
     if (code != EXIT_DONE)
-        (void)publish_undo(a, &c); /* it tells the result */
+        (void)publish_undo(user, &c); /* it tells the result */
     arena_done(&arena);
     return code;
 }

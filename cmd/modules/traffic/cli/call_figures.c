@@ -22,12 +22,3 @@ struct str figures_of_connections(struct arena *a, const struct call_counts *c)
     return arena_printf(a, "%.*s, %.*s to it and %.*s from it", STR_ARG(time), STR_ARG(to),
                         STR_ARG(from));
 }
-
-struct str party_text(struct arena *a, const struct node *party)
-{
-    struct str name = node_text(party, "name"), ns = node_text(party, "namespace");
-
-    if (ns.n == 0 || str_has(name, '.'))
-        return name;
-    return arena_printf(a, "%.*s.%.*s", STR_ARG(name), STR_ARG(ns));
-}

@@ -2,10 +2,7 @@
 #pragma once
 
 #include "mesh/base/arena.h"
-#include "mesh/format/node.h"
 #include "proxy/telemetry/calls/call_counts.h"
 
 /* Describe the mean TCP connection: "4 ms, 80 B to it and 1.2 kB from it". */
 struct str figures_of_connections(struct arena *a, const struct call_counts *c);
-/* Name a caller or a service of the API as "web.default", or by its host name or address. */
-struct str party_text(struct arena *a, const struct node *party);

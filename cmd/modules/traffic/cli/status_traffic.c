@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "cmd/cli/screen.h"
+#include "cmd/ctl/diagnose/requests.h"
 #include "cmd/modules/traffic/cli/call_figures.h"
 #include "mesh/base/text.h"
 #include "proxy/telemetry/calls/call_json.h"
@@ -24,7 +25,7 @@ static void print_party(const struct node *party)
     struct arena a;
 
     arena_init(&a);
-    screen_print(party_text(&a, party));
+    screen_print(requests_party(&a, party));
     arena_done(&a);
 }
 
@@ -104,7 +105,7 @@ void status_print_lead(const struct node *finding)
     print_victims("affects     ", finding);
 }
 
-static void print_finding(const struct status_server *s, const struct node *n)
+static void print_finding(const struct status_page *s, const struct node *n)
 {
     bool is_active = node_is_true(n, "active");
 
@@ -126,7 +127,7 @@ static void print_finding(const struct status_server *s, const struct node *n)
         status_print_destinations(s, "  it calls", n);
 }
 
-void status_print_findings(const struct status_server *s, const char *heading,
+void status_print_findings(const struct status_page *s, const char *heading,
                            const struct node *list, const struct node *shown, size_t room)
 {
     size_t count = 0;
@@ -291,7 +292,7 @@ static struct str find_shared_host(const struct node *status, struct str service
     return STR_NONE;
 }
 
-void status_print_destinations(const struct status_server *s, const char *label,
+void status_print_destinations(const struct status_page *s, const char *label,
                                const struct node *finding)
 {
     static const char query[] = "by=service&caller";

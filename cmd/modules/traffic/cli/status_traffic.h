@@ -3,13 +3,7 @@
 #pragma once
 
 #include "cmd/cli/call.h"
-
-/* Where to ask for more, and the status that has come from there. */
-struct status_server {
-    const struct args *args;
-    const char *socket;
-    const struct node *status;
-};
+#include "cmd/cli/module.h"
 
 /* Replace the ended findings of a status by all since a time of the wall clock. Returns -1, or an
  * exit code after it has printed an error. */
@@ -18,11 +12,11 @@ int status_add_earlier(struct call *status, int64_t since_ms);
 void status_print_lead(const struct node *finding);
 /* Ask the server what the finding's service calls, and print how these calls fare. If the server
  * cannot tell, nothing is printed. */
-void status_print_destinations(const struct status_server *s, const char *label,
+void status_print_destinations(const struct status_page *s, const char *label,
                                const struct node *finding);
 /* Print at most `room` causes of a list, which may be NULL, except `shown`. `heading` precedes the
  * first. With `s`, each is followed by what it calls. */
-void status_print_findings(const struct status_server *s, const char *heading,
+void status_print_findings(const struct status_page *s, const char *heading,
                            const struct node *list, const struct node *shown, size_t room);
 /* Print the inventory's line about the traffic. */
 void status_print_traffic(const struct node *status);

@@ -5,11 +5,8 @@
 #include <stdatomic.h>
 #include <time.h>
 
-#include "cmd/cli/call.h"
-#include "cmd/cli/delegate.h"
 #include "cmd/operation/tree.h"
 #include "cmd/server/api/dispatch/dispatch.h"
-#include "mesh/base/bounded.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -27,14 +24,14 @@
 /* A call of the operation. It lives on the operation's stack, and the loop may use it until it is
  * answered or the operation is abandoned. */
 struct own_call {
-    const char *method, *type;
+    const char *method, *accept, *type;
     struct str path, body;
     struct call *call;
     bool is_answered;
 };
 
 struct operation {
-    struct delegate delegate;
+    struct api_user user;
     atomic_uint refs; /* the job has one, and so has a post */
     struct loop *loop;
     int64_t revision; /* of a watch; else 0 */
@@ -47,11 +44,10 @@ struct operation {
 
     /* The thread's while it runs, and the loop's before and after. */
     struct arena arena;
-    struct args args;
-    const struct node *input;
+    struct operation_input input;
     operation_fn *run;
     int code;
-    struct err mistake;                               /* in the arguments */
+    struct err mistake;                               /* in the input */
     struct node *response;                            /* a map */
     struct node *errors, *details, *warnings, *notes; /* lists of texts */
     const struct node *refusal; /* the last error response to one of its calls */
@@ -73,9 +69,9 @@ struct operation {
 /* It counts until a thread has ended, which can be after its server has. */
 static atomic_uint operation_count;
 
-static struct operation *operation_of(const struct args *a)
+static struct operation *operation_of(const struct api_user *user)
 {
-    return CONTAINER(a->delegate, struct operation, delegate);
+    return CONTAINER((uintptr_t)user, struct operation, user);
 }
 
 static void unref(void *data)
@@ -114,7 +110,7 @@ static struct http_head *make_head(const struct operation *o, struct arena *a)
     http_head_init(head, a, true);
     head->method = str_from(o->pending->method);
     head->path = arena_str(a, o->pending->path);
-    http_add(head, STR("accept"), STR("application/json"));
+    http_add(head, STR("accept"), str_from(o->pending->accept));
     if (o->pending->type)
         http_add(head, STR("content-type"), str_from(o->pending->type));
     for (size_t i = 0; i < COUNT(o->fields); i++) {
@@ -161,13 +157,13 @@ static void on_post(struct post *p)
     unref(o);
 }
 
-/* ---- the delegate, on the thread ---- */
+/* ---- the user, on the thread ---- */
 
-static int send_call(struct call *c, const char *method, struct str path, const char *type,
-                     struct str body, struct err *err)
+static int send_call(struct call *c, const char *method, struct str path, const char *accept,
+                     const char *type, struct str body, struct err *err)
 {
-    struct operation *o = operation_of(c->args);
-    struct own_call own = {method, type, path, body, c, false};
+    struct operation *o = operation_of(c->user);
+    struct own_call own = {method, accept, type, path, body, c, false};
 
     pthread_mutex_lock(&o->lock);
     if (!o->is_abandoned) { /* and so the loop exists */
@@ -185,9 +181,9 @@ static int send_call(struct call *c, const char *method, struct str path, const 
                           : 0;
 }
 
-static bool pause_for(struct delegate *d, int64_t ms)
+static bool pause_for(const struct api_user *user, int64_t ms)
 {
-    struct operation *o = CONTAINER(d, struct operation, delegate);
+    struct operation *o = operation_of(user);
     struct timespec end;
     bool goes_on;
     int64_t ns;
@@ -209,9 +205,9 @@ static void add_text(struct operation *o, struct node *list, struct str text)
         node_append(list, node_string(&o->arena, arena_str(&o->arena, text)));
 }
 
-static void note_message(struct delegate *d, enum tell_kind kind, struct str text)
+static void note_message(const struct api_user *user, enum tell_kind kind, struct str text)
 {
-    struct operation *o = CONTAINER(d, struct operation, delegate);
+    struct operation *o = operation_of(user);
 
     switch (kind) {
     case TELL_ERROR:
@@ -245,7 +241,7 @@ static void add_findings(struct operation *o, struct node *list, const struct no
 
 static void note_refusal(const struct call *c)
 {
-    struct operation *o = operation_of(c->args);
+    struct operation *o = operation_of(c->user);
     const struct str detail = node_text(c->root, "detail");
 
     o->refusal = c->root ? node_copy(&o->arena, c->root) : NULL;
@@ -253,9 +249,9 @@ static void note_refusal(const struct call *c)
     add_findings(o, o->details, node_first(c->root, "errors"));
 }
 
-static void forget(struct delegate *d)
+static void forget(const struct api_user *user)
 {
-    struct operation *o = CONTAINER(d, struct operation, delegate);
+    struct operation *o = operation_of(user);
 
     o->response = node_new(&o->arena, NODE_MAP);
     o->errors = node_new(&o->arena, NODE_LIST);
@@ -265,28 +261,23 @@ static void forget(struct delegate *d)
     o->refusal = NULL;
 }
 
-const struct node *operation_input(const struct args *a)
+void operation_show(const struct api_user *user, struct str name, const struct node *value)
 {
-    return operation_of(a)->input;
-}
-
-void operation_show(const struct args *a, struct str name, const struct node *value)
-{
-    struct operation *o = operation_of(a);
+    struct operation *o = operation_of(user);
 
     tree_put(o->response, arena_str(&o->arena, name), node_copy(&o->arena, value));
 }
 
-void operation_show_change(const struct args *a, const struct node *change)
+void operation_show_change(const struct api_user *user, const struct node *change)
 {
-    struct operation *o = operation_of(a);
+    struct operation *o = operation_of(user);
 
-    operation_show(a, STR("dryRun"), node_bool(&o->arena, args_has(a, "dry-run")));
+    operation_show(user, STR("dryRun"), node_bool(&o->arena, o->input.options.is_dry_run));
     for (const struct node *n = change->first; n; n = n->next) {
         if (str_eq(n->key, STR("warnings")))
             add_findings(o, o->warnings, n->first);
         else
-            operation_show(a, n->key, n);
+            operation_show(user, n->key, n);
     }
 }
 
@@ -295,7 +286,7 @@ static void work(void *data)
     struct operation *o = data;
 
     crypto_work_alone(); /* a helper would answer to a loop that may be gone */
-    o->code = o->run(&o->args);
+    o->code = o->run(&o->user, &o->input);
     bytes_pool_trim();
 }
 
@@ -419,7 +410,7 @@ static void on_gone(struct serve_request *r)
     abandon(r->user);
 }
 
-/* ---- the arguments ---- */
+/* ---- the input ---- */
 
 static const char *take_text(struct operation *o, struct str text)
 {
@@ -428,45 +419,36 @@ static const char *take_text(struct operation *o, struct str text)
     return arena_printf(&o->arena, "%.*s", STR_ARG(text)).p;
 }
 
-void operation_add_argument(struct operation *o, struct str text)
+/* Returns NULL if the query has no such parameter. */
+static const char *take_parameter(struct api_call *c, struct operation *o, struct str name)
 {
-    NEXT_IN(o->args.rest, o->args.rest_count) = take_text(o, text);
-}
+    struct str value;
 
-void operation_add_flag(struct operation *o, struct str name, struct str value)
-{
-    const size_t i = bounded_index(o->args.given_count, COUNT(o->args.given));
-    struct flag *f = ARENA_NEW(&o->arena, struct flag);
-
-    *f = (struct flag){.name = arena_printf(&o->arena, "%.*s", STR_ARG(name)).p,
-                       .kind = value.n ? FLAG_TEXT : FLAG_SWITCH};
-    o->args.given[i].flag = f;
-    o->args.given[i].value = take_text(o, value);
-    o->args.given_count++;
+    return reply_query(c->r, name, &c->arena, &value) ? take_text(o, value) : NULL;
 }
 
 static int read_query(struct api_call *c, struct operation *o, struct err *err)
 {
+    struct order_options *options = &o->input.options;
     struct str value;
-    const bool is_dry = api_switch(c, "dryRun");
     int64_t ns;
 
     if (http_get(c->r->head, STR("if-match"), &value) ||
         http_get(c->r->head, STR("if-none-match"), &value))
         return err_set(err, ERR_INVALID, "this route takes neither If-Match nor If-None-Match");
-    if (is_dry)
-        operation_add_flag(o, STR("dry-run"), STR_NONE);
+    options->is_dry_run = api_switch(c, "dryRun");
+    options->expect_revision = take_parameter(c, o, STR("expectRevision"));
+    options->confirm = take_parameter(c, o, STR("confirm"));
     if (!reply_query(c->r, STR("message"), &c->arena, &value))
         value = arena_printf(&c->arena, "%.*s %.*s", STR_ARG(c->r->method), STR_ARG(c->r->path));
-    operation_add_flag(o, STR("message"), value);
+    options->message = take_text(o, value);
     if (!reply_query(c->r, STR("wait"), &c->arena, &value))
         return 0;
     if (!duration_parse(value, &ns) || ns < NS_PER_MS || ns / NS_PER_MS > LONGEST_WAIT_MS)
         return err_set(err, ERR_INVALID, "wait is a duration such as 60s, of at most 10m");
-    if (is_dry)
+    if (options->is_dry_run)
         return err_set(err, ERR_INVALID, "a dry run changes nothing, so it takes no wait");
-    operation_add_flag(o, STR("wait"), STR_NONE);
-    operation_add_flag(o, STR("timeout"), value);
+    options->wait_ms = ns / NS_PER_MS;
     return 0;
 }
 
@@ -500,41 +482,41 @@ static struct operation *create(struct api_call *c, const struct node *input)
     struct operation *o = MEM_NEW(struct operation);
     pthread_condattr_t monotonic;
 
-    *o = (struct operation){.delegate = {send_call, pause_for, note_message, note_refusal, forget},
+    *o = (struct operation){.user = {.send = send_call,
+                                     .refused = note_refusal,
+                                     .pause = pause_for,
+                                     .tell = note_message,
+                                     .retry = forget},
                             .refs = 1,
                             .loop = c->server->loop,
                             .post.fn = on_post};
     arena_init(&o->arena);
     copy_client(o, c->r);
-    o->input = node_copy(&o->arena, input);
+    o->input.body = node_copy(&o->arena, input);
     pthread_mutex_init(&o->lock, NULL);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&o->changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
-    o->args.delegate = &o->delegate;
-    forget(&o->delegate);
+    forget(&o->user);
     return o;
 }
 
-struct operation *operation_new(struct api_call *c)
+void operation_start(struct api_call *c, operation_fn *run)
 {
     struct operation *o = create(c, c->body);
+    const struct offload_job job = {STR("the operation"), o, work, unref};
     struct err err;
 
     o->r = c->r;
     atomic_fetch_add(&operation_count, 1);
-    if (read_query(c, o, &err) == 0)
-        return o;
-    reply_problem(c->r, 400, http_reason(400), err.text);
-    unref(o);
-    return NULL;
-}
-
-void operation_start(struct operation *o, operation_fn *run)
-{
-    const struct offload_job job = {STR("the operation"), o, work, unref};
-
+    if (read_query(c, o, &err)) {
+        reply_problem(c->r, 400, http_reason(400), err.text);
+        unref(o);
+        return;
+    }
+    for (size_t i = 0; i < c->param_count; i++)
+        o->input.params[i] = take_text(o, c->params[i]);
     if (atomic_load(&operation_count) > OPERATIONS_MAX)
         (void)err_set(&o->mistake, ERR_IO,
                       "the server works on %u requests for sites and callers already; try again",

@@ -7,12 +7,12 @@
  * Ownership: the operation ends with its response. If the client leaves, its next call or pause
  *            fails, and what it has stored stays. A watch is an operation without a response. It
  *            outlasts the request that has started it, and ends with its server at the latest.
- * Threads:   functions that take `args` on the operation's thread, and the others on the loop.
+ * Threads:   functions that take `user` on the operation's thread, and the others on the loop.
  * Limits:    OPERATIONS_MAX, OPERATION_WATCHES_MAX.
  */
 #pragma once
 
-#include "cmd/cli/command.h"
+#include "cmd/operation/change_order.h"
 #include "cmd/server/api/call/api_call.h"
 
 /* Limit (Servers): Requests for sites and callers that a server works on at one time.
@@ -23,19 +23,20 @@
  * If exceeded: A further one is undone only while its author waits. */
 #define OPERATION_WATCHES_MAX 128u
 
-/* The parameters that every operation knows; each becomes the flag of that meaning. */
+/* The parameters that every operation knows. */
 #define OPERATION_QUERY "dryRun", "message", "wait"
 
-struct operation;
+/* A copy of what the request has asked for. A watch has only a `body`. */
+struct operation_input {
+    const char *params[4]; /* as in struct api_call */
+    const struct node *body;
+    struct order_options options; /* from the query */
+};
 
-typedef int operation_fn(const struct args *a); /* returns an exit code */
+/* Returns an exit code. */
+typedef int operation_fn(const struct api_user *user, const struct operation_input *in);
 
-/* Returns NULL after responding, if the query is wrong. */
-struct operation *operation_new(struct api_call *c);
-/* These two copy their texts. A switch has an empty value. A mistake is kept for the response. */
-void operation_add_argument(struct operation *o, struct str text);
-void operation_add_flag(struct operation *o, struct str name, struct str value);
-void operation_start(struct operation *o, operation_fn *run);
+void operation_start(struct api_call *c, operation_fn *run);
 
 /* Start a watch over the revision that the request has made. */
 void operation_start_watch(struct api_call *c, int64_t revision, const struct node *input,
@@ -44,10 +45,7 @@ void operation_start_watch(struct api_call *c, int64_t revision, const struct no
 bool operation_end_watch(struct api_call *c, int64_t revision);
 void operation_end_watches(struct api *api);
 
-/* Return a copy of the request's body, or of the input of a watch. */
-const struct node *operation_input(const struct args *a);
-
 /* Put the members of a response to a change into the response. Its findings become warnings. */
-void operation_show_change(const struct args *a, const struct node *change);
+void operation_show_change(const struct api_user *user, const struct node *change);
 /* Set one member of the response to a copy of `value`. */
-void operation_show(const struct args *a, struct str name, const struct node *value);
+void operation_show(const struct api_user *user, struct str name, const struct node *value);

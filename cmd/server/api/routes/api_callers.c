@@ -1,4 +1,4 @@
-/* Turns a request into the arguments of weft allow, and its results into the response. */
+/* Turns a request into the options of weft allow, and its results into the response. */
 #include "cmd/server/api/routes/api_callers.h"
 
 #include "cmd/operation/allow.h"
@@ -13,51 +13,57 @@ const struct request_member api_allow_body[] = {
 static void show_preview(const struct order *o)
 {
     if (node_path(o->call.root, "calls"))
-        operation_show(o->call.args, STR("calls"), node_path(o->call.root, "calls"));
+        operation_show(o->call.user, STR("calls"), node_path(o->call.root, "calls"));
 }
 
 static void show_order(const struct order *o)
 {
-    operation_show_change(o->call.args, o->call.root);
+    operation_show_change(o->call.user, o->call.root);
 }
 
-static int change_caller(const struct args *a)
+static void show_no_change(const struct call *c, const struct node *result)
 {
-    return allow_change(a, &(struct allow_front){show_preview, show_order, operation_show_change});
+    operation_show_change(c->user, result);
 }
 
-static void start_on_caller(struct api_call *c, bool removes)
+static int change_caller(const struct api_user *user, const struct operation_input *in, bool removes)
 {
-    static const char *const passed[][2] = {{"expectRevision", "expect-revision"},
-                                            {"confirm", "confirm"}};
-    struct operation *o = operation_new(c);
-    struct str value;
+    static const struct allow_front front = {.show_preview = show_preview,
+                                             .show_change = show_order,
+                                             .show_no_change = show_no_change,
+                                             .is_of_server = true};
+    struct allow_options options = {.caller = in->params[2],
+                                    .ns = in->params[0],
+                                    .removes = removes,
+                                    .keeps = node_is_true(in->body, "keep"),
+                                    .forces = node_is_true(in->body, "force"),
+                                    .order = in->options};
+    struct arena a;
+    int code;
 
-    if (!o)
-        return;
-    operation_add_argument(o, c->params[2]);
-    operation_add_argument(
-        o, arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(c->params[0]), STR_ARG(c->params[1])));
-    operation_add_flag(o, STR("namespace"), c->params[0]);
-    for (size_t i = 0; i < COUNT(passed); i++) {
-        if (reply_query(c->r, str_from(passed[i][0]), &c->arena, &value))
-            operation_add_flag(o, str_from(passed[i][1]), value);
-    }
-    for (const struct node *n = c->body->first; n; n = n->next) {
-        if (str_eq(n->text, STR("true")))
-            operation_add_flag(o, n->key, STR_NONE);
-    }
-    if (removes)
-        operation_add_flag(o, STR("remove"), STR_NONE);
-    operation_start(o, change_caller);
+    arena_init(&a);
+    options.service = arena_printf(&a, "%s/%s", in->params[0], in->params[1]).p;
+    code = allow_change(user, &options, &front);
+    arena_done(&a);
+    return code;
+}
+
+static int add_caller(const struct api_user *user, const struct operation_input *in)
+{
+    return change_caller(user, in, false);
+}
+
+static int remove_caller(const struct api_user *user, const struct operation_input *in)
+{
+    return change_caller(user, in, true);
 }
 
 void api_allow_caller(struct api_call *c)
 {
-    start_on_caller(c, false);
+    operation_start(c, add_caller);
 }
 
 void api_disallow_caller(struct api_call *c)
 {
-    start_on_caller(c, true);
+    operation_start(c, remove_caller);
 }

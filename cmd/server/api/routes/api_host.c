@@ -1,5 +1,5 @@
 /* /v1/hosts: the hosts of the mesh, and operations on one. */
-#include "cmd/cli/host_verdict.h"
+#include "cmd/common/host_verdict.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/api_servers.h"
 #include "cmd/server/api/routes/routes.h"

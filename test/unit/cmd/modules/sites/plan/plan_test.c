@@ -1,7 +1,7 @@
 /* The documents of a site, and the requests that are refused. */
 #include "cmd/modules/sites/plan/plan.h"
 
-#include "cmd/commands.h"
+#include "cmd/cli/command.h"
 #include "cmd/modules/sites/plan/input.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
@@ -73,6 +73,8 @@ static struct site_facts facts_of(struct arena *a, const char *gateways)
     return (struct site_facts){read_yaml(a, arena_printf(a, SITES "gateways: [%s]", gateways).p),
                                NULL, list, a};
 }
+
+extern const struct command publish_command;
 
 static int run(struct arena *a, const struct site_facts *facts, struct str line,
                struct site_plan *plan, struct err *err)

@@ -1,4 +1,4 @@
-#include "cmd/cli/credential.h"
+#include "cmd/common/credential.h"
 
 #include "mesh/base/clock.h"
 #include "mesh/kinds/check.h"

@@ -1,4 +1,4 @@
-#include "cmd/modules/console/common/relay.h"
+#include "cmd/modules/console/cli/relay.h"
 
 #include "cmd/modules/console/common/gate.h"
 #include "mesh/base/mem.h"

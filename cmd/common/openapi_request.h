@@ -2,7 +2,7 @@
  * checks them. With `only_reads`, optional texts may be empty. */
 #pragma once
 
-#include "cmd/cli/openapi.h"
+#include "cmd/common/openapi.h"
 #include "proxy/rpc/request.h"
 
 /* Add an item to the open array of parameters. */

@@ -1,4 +1,4 @@
-#include "cmd/cli/host_verdict.h"
+#include "cmd/common/host_verdict.h"
 
 #include "mesh/base/text.h"
 

@@ -1,5 +1,5 @@
 /* The OpenAPI 3.0 description of a daemon's API, from its table of routes and its shapes.yaml.
- * cmd/cli/shapes.yaml explains the notation, and has the shapes that server and agent share.
+ * cmd/common/shapes.yaml explains the notation, and has the shapes that server and agent share.
  *
  * Flow:   openapi_begin; then the caller writes an object for each path, with its operations;
  *         openapi_begin_components; openapi_end.
@@ -14,7 +14,7 @@
 #define OPENAPI_SOURCE(name, file)                                                                 \
     __asm__(".section .rodata\n"                                                                   \
             ".global " #name "\n" #name ":\n"                                                      \
-            ".incbin \"cmd/cli/shapes.yaml\"\n"                                                    \
+            ".incbin \"cmd/common/shapes.yaml\"\n"                                                    \
             ".incbin \"" file "\"\n"                                                               \
             ".byte 0\n"                                                                            \
             ".previous\n");                                                                        \

@@ -1,4 +1,4 @@
-#include "cmd/cli/openapi_request.h"
+#include "cmd/common/openapi_request.h"
 
 #include "mesh/document/json_schema.h"
 

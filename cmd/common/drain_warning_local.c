@@ -1,5 +1,5 @@
 /* The warning that a host prints, whose remedy is a command of that host. */
-#include "cmd/cli/drain_warning.h"
+#include "cmd/common/drain_warning.h"
 
 struct str drain_local_warning(struct str name, bool is_of_version, struct str drained,
                                struct arena *a)

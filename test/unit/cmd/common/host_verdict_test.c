@@ -1,5 +1,5 @@
 /* Whether a host is well. */
-#include "cmd/cli/host_verdict.h"
+#include "cmd/common/host_verdict.h"
 
 #include "mesh/format/json.h"
 #include "test/test.h"

@@ -1,4 +1,4 @@
-#include "cmd/cli/drain_warning.h"
+#include "cmd/common/drain_warning.h"
 
 static bool is_on_host(const struct node *instance, struct str host)
 {

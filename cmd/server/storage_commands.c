@@ -1,4 +1,4 @@
-#include "cmd/server/storage/storage_commands.h"
+#include "cmd/server/storage_commands.h"
 
 #include <limits.h>
 #include <signal.h>

@@ -1,4 +1,4 @@
-#include "cmd/cli/openapi.h"
+#include "cmd/common/openapi.h"
 
 #include <assert.h>
 #include <ctype.h>

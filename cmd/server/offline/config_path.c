@@ -1,0 +1,9 @@
+#include "cmd/server/offline/config_path.h"
+
+#include "cmd/server/state/settings.h"
+
+const char *server_config_path(const struct args *a, struct arena *arena)
+{
+    return server_path(arena, args_path(a, "config-dir", "WEFT_CONFIG_DIR", SERVER_CONFIG_DIR),
+                       "server.ini");
+}
