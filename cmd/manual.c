@@ -15,7 +15,7 @@
 
 const struct settings_file *manual_settings_at(size_t i)
 {
-    const struct settings_file *const settings[] = {server_ini(), &agent_ini, &services_ini};
+    const struct settings_file *const settings[] = {server_ini(), agent_ini(), &services_ini};
 
     return i < COUNT(settings) ? settings[i] : NULL;
 }

@@ -1,5 +1,5 @@
 /* The empty table of make MODULES=none. */
-#include "cmd/agent/state/module.h"
+#include "cmd/agent/config/module.h"
 #include "cmd/cli/module.h"
 #include "cmd/server/state/module.h"
 #include "mesh/kinds/module.h"

@@ -12,22 +12,16 @@
 #include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/certs/certs.h"
-#include "cmd/modules/workload/agent/jwts.h"
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/confinement.h"
-#include "cmd/modules/consul/agent/consul.h"
 #include "cmd/agent/dns/dns.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/dns/resolved.h"
-#include "cmd/modules/deploy/agent/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
-#include "cmd/modules/gossip/agent/neighbours.h"
-#include "cmd/modules/sites/agent/site_backends.h"
 #include "cmd/agent/health/withdrawals.h"
 #include "cmd/agent/ports/container_guard.h"
-#include "cmd/modules/docker/agent/container_services.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/host/direct.h"
 #include "cmd/agent/firewall/firewall_gate.h"
@@ -48,8 +42,6 @@
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/local/admin.h"
 #include "cmd/agent/local/host_problems.h"
-#include "cmd/modules/workload/agent/workload_api.h"
-#include "cmd/modules/grpc/agent/xds.h"
 #include "cmd/agent/lookup/endpoint_names.h"
 #include "cmd/agent/lookup/issuers.h"
 #include "cmd/agent/lookup/tls_files.h"
@@ -65,7 +57,6 @@
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/unreachable_file.h"
 #include "cmd/cli/command.h"
-#include "cmd/modules/envoy/cli/local_envoy.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
@@ -103,8 +94,7 @@ static void follow_certificates(struct agent *a)
 {
     if (transition_has_new_certificate(a->state.transition))
         agent_apply_services(a, false);
-    workload_api_follow(a->parts.workload_api);
-    xds_refresh_files(a->parts.xds);
+    agent_tell_modules(&a->state, MODULE_CERTS);
 }
 
 static void on_event(struct agent *a, enum agent_event event)
@@ -124,17 +114,17 @@ static void on_event(struct agent *a, enum agent_event event)
         repair_capture(a);
         break;
     case AGENT_CONTAINERS_CHANGED:
-    case AGENT_CONSUL_CHANGED:
+    case AGENT_SOURCE_CHANGED:
         agent_apply_containers(a);
         break;
     case AGENT_CALLERS_KNOW:
         transition_on_callers_know(a->state.transition);
-        consul_note_accepted(a->parts.consul);
+        agent_tell_modules(&a->state, MODULE_CALLERS_KNOW);
         break;
     case AGENT_OFFER_CHANGED:
         withdrawals_follow(a->state.withdrawals);
         host_changes_unsettle(&a->changes);
-        consul_follow_drains(a->parts.consul, a->parts.drains);
+        agent_tell_modules(&a->state, MODULE_OFFER);
         if (a->parts.link)
             link_register(a->parts.link);
         link_send_problems(a->parts.link);
@@ -143,14 +133,11 @@ static void on_event(struct agent *a, enum agent_event event)
         link_send_problems(a->parts.link);
         report_soon(a->report);
         break;
-    case AGENT_NEIGHBOURS_CHANGED:
-        link_send_neighbours(a->parts.link);
-        break;
     case AGENT_NAMESPACE_CHANGED:
         agent_name_callers(a);
         certs_request_missing(a->parts.certs);
         agent_compile_again(a);
-        agent_apply_containers(a); /* registrations by Consul's API are in that namespace */
+        agent_apply_containers(a); /* the services of modules may be in that namespace */
         break;
     case AGENT_CERTS_CHANGED:
         follow_certificates(a);
@@ -254,9 +241,8 @@ static void catch_up(struct agent *a)
 
     drains_reload(a->parts.drains);
     health_reload(a->parts.health);
-    deploys_reload(a->state.deploys);
     outbound_reload(a->parts.outbound);
-    consul_reload(a->parts.consul);
+    agent_tell_modules(&a->state, MODULE_TAKE_OVER);
     if (reload_files(a, &err))
         log_warn("the files cannot be read again, keeping what was read at the start: %s", err.text);
 }
@@ -366,11 +352,6 @@ static void open_endpoint_names(struct agent *a)
     a->endpoint_names = endpoint_names_new(&o);
 }
 
-static void report_problems(struct agent *a)
-{
-    link_send_problems(a->parts.link);
-}
-
 static int open_proxy(struct agent *a, struct err *err)
 {
     struct proxy_options o = {.control = a->state.loop,
@@ -416,7 +397,6 @@ static int open_proxy(struct agent *a, struct err *err)
     if (!a->state.proxy)
         return -1;
     handover_tickets(a->handover);
-    a->parts.site_backends = site_backends_new(&a->state, report_problems);
     a->parts.tls_files = tls_files_new(a->state.loop, a->state.proxy);
     a->issuers = issuers_new(&a->state);
     a->programs = programs_new(&a->state);
@@ -497,12 +477,11 @@ static int open_capture(struct agent *a, struct err *err)
         a->parts.untracked = untracked_new(a->state.loop, CONNTRACK_PROC);
     a->parts.retained_ports = retained_ports_new(&a->state);
     a->parts.outbound = outbound_new(&a->state);
-    a->containers = containers_new(&a->state);
+    a->parts.containers = containers_new(&a->state);
     firewall = agent_loop_watch_kernel(a);
-    a->parts.container_guard =
-        container_guard_new(&a->state, a->containers, a->parts.container_services, firewall);
+    a->parts.container_guard = container_guard_new(&a->state, a->parts.containers, firewall);
     a->parts.firewall_gate = firewall_gate_new(&a->state, firewall);
-    a->parts.self_test = self_test_new(&a->state, a->containers, firewall);
+    a->parts.self_test = self_test_new(&a->state, a->parts.containers, firewall);
     a->direct = direct_new(proxy_plaintext(a->state.proxy));
     a->reversed_flows = reversed_flows_new(a->state.loop);
     return 0;
@@ -517,22 +496,6 @@ static int open_host(struct agent *a, struct err *err)
         return -1;
     a->report = report_new(&a->state);
     return 0;
-}
-
-/* Tell the server which backends of published sites accept connections. */
-static void write_backends(const struct agent *a, struct json_writer *w)
-{
-    struct buf words;
-
-    buf_init(&words, LIMIT_OBJECT_BYTES);
-    site_backends_list(a->parts.site_backends, true, &words);
-    json_str_if(w, "openBackends", buf_str(&words));
-    buf_clear(&words);
-    site_backends_list(a->parts.site_backends, false, &words);
-    for (size_t i = 0; i < a->app_ports.closed_count; i++)
-        buf_printf(&words, "%u ", a->app_ports.closed[i]);
-    json_str_if(w, "closedBackends", buf_str(&words));
-    buf_done(&words);
 }
 
 /* A lost address counts for a while, so that the move of a floating one leaves no gap in the status
@@ -563,7 +526,8 @@ static void write_problems(struct agent *a, struct json_writer *w)
 {
     problems_write(&a->parts, w);
     write_absent_binds(a, w);
-    write_backends(a, w);
+    EACH_MODULE (m, &a->state, describe_host)
+        m->hooks->describe_host(m->self, w);
     ports_write_taken(a->parts.ports, w);
     json_flag(w, "unsaved", a->has_save_failed);
 }
@@ -580,10 +544,8 @@ static bool has_earlier_calls(const struct agent *a)
 static int open_link(struct agent *a, struct err *err)
 {
     const struct link_options o = {.certs = a->parts.certs,
-                                   .jwts = a->parts.jwts,
                                    .health = a->parts.health,
                                    .drains = a->parts.drains,
-                                   .neighbours = a->parts.neighbours,
                                    .ssh_ports = a->parts.ssh_ports,
                                    .commit = agent_take_commit,
                                    .is_in_force = agent_is_in_force,
@@ -604,6 +566,13 @@ static bool has_certificate(struct agent *a, struct str identity)
     return a->parts.certs && certs_has(a->parts.certs, identity);
 }
 
+static int open_health(struct agent *a, struct err *err)
+{
+    a->parts.drains = drains_new(&a->state);
+    a->parts.health = health_new(&a->state, a->parts.drains);
+    return agent_modules_open(a, MODULE_WITH_HEALTH, err);
+}
+
 static int open_member(struct agent *a, struct err *err)
 {
     if (agent_init_self(a, err))
@@ -613,19 +582,18 @@ static int open_member(struct agent *a, struct err *err)
     a->state.default_caller = default_caller_new(&a->state);
     a->state.coverage = coverage_new(&a->state, is_at_sshd);
     a->state.transition = transition_new(&a->state, is_at_sshd, has_certificate);
-    a->parts.container_services = container_services_new(&a->state);
-    a->parts.consul = consul_new(&a->state);
-    if (agent_read_services(a, err) || handover_take(a->handover, err) || open_proxy(a, err))
+    if (agent_modules_open(a, MODULE_WITH_AGENT, err) || agent_read_services(a, err) ||
+        handover_take(a->handover, err) || open_proxy(a, err))
         return -1;
     a->parts.certs = certs_new(&a->state, err);
     if (!a->parts.certs || open_host(a, err))
         return -1;
-    /* Only now are the networks known in which Nomad's allocations have their addresses. */
-    if (a->parts.consul && agent_read_services(a, err))
-        return -1;
+    /* Only now are the networks of containers known, in which added services may have callers. */
+    if (a->state.local.file_service_count > a->state.local.written_count)
+        agent_add_services(a);
     (void)agent_find_addresses(a, true); /* the first ones */
-    a->parts.drains = drains_new(&a->state);
-    a->parts.health = health_new(&a->state, a->parts.drains);
+    if (open_health(a, err))
+        return -1;
     unreachable_file_load(&a->state);
     transition_load(a->state.transition);
     revoked_hosts_restore(&a->state); /* before anything is served */
@@ -642,29 +610,25 @@ static int open_member(struct agent *a, struct err *err)
     }
     if (!handover_is_taking(a->handover)) /* else catch_up() stores the states */
         health_follow(a->parts.health);
-    a->parts.neighbours = neighbours_new(&a->state);
-    a->parts.jwts = jwts_new(&a->state);
-    if (open_link(a, err))
+    if (open_link(a, err) || agent_modules_open(a, MODULE_WITH_LINK, err))
         return -1;
-    consul_start(a->parts.consul, health_tools(a->parts.health), a->containers, drains_audit(a->parts.drains));
-    a->parts.workload_api = workload_api_new(&a->state, a->parts.certs, a->parts.jwts);
-    a->parts.xds = xds_new(&a->state, a->parts.certs, err);
-    return a->parts.xds ? 0 : -1;
+    agent_tell_modules(&a->state, MODULE_STARTED);
+    return 0;
 }
 
 static int open_standalone(struct agent *a, struct err *err)
 {
     a->standalone = standalone_new(a, err);
-    if (!a->standalone || agent_init_self(a, err) || handover_take(a->handover, err) || open_proxy(a, err) || open_host(a, err))
+    if (!a->standalone || agent_init_self(a, err) || agent_modules_open(a, MODULE_WITH_AGENT, err) ||
+        handover_take(a->handover, err) || open_proxy(a, err) || open_host(a, err) || open_health(a, err))
         return -1;
-    a->parts.drains = drains_new(&a->state);
-    a->parts.health = health_new(&a->state, a->parts.drains);
     return standalone_start(a->standalone, err);
 }
 
 static int open_parts(struct agent *a, struct err *err)
 {
     agent_loop_init(a);
+    agent_modules_init(a);
     a->parts.groups = groups_new(&a->state);
     a->state.moves = moves_new(&a->state);
     if (a->state.settings.capture)
@@ -711,26 +675,21 @@ static void close_parts(struct agent *a)
     handover_free(a->handover);
     inherit_done(&a->state.inherited);
     admin_free(a->parts.admin);
-    xds_free(a->parts.xds);
-    workload_api_free(a->parts.workload_api);
-    a->parts.workload_api = NULL;
-    jwts_free(a->parts.jwts);
-    a->parts.jwts = NULL;
+    agent_modules_close(a, MODULE_WITH_LINK);
     outbound_free(a->parts.outbound);
     a->parts.outbound = NULL;
-    consul_free(a->parts.consul);
-    a->parts.consul = NULL;
+    agent_modules_close(a, MODULE_WITH_HEALTH);
+    agent_modules_close(a, MODULE_WITH_AGENT);
     health_free(a->parts.health);
     a->parts.health = NULL;
     drains_free(a->parts.drains);
-    neighbours_free(a->parts.neighbours);
     link_free(a->parts.link);
     a->parts.link = NULL;
     certs_free(a->parts.certs);
     names_free(a->parts.names);
     container_guard_free(a->parts.container_guard);
     a->parts.container_guard = NULL;
-    containers_free(a->containers);
+    containers_free(a->parts.containers);
     app_ports_done(&a->app_ports);
     loopback_apps_done(&a->loopback_apps);
     director_done(&a->director);
@@ -742,7 +701,6 @@ static void close_parts(struct agent *a)
     concurrency_done(&a->concurrency);
     problem_clear(&a->not_built);
     problems_done(&a->parts.warnings);
-    site_backends_free(a->parts.site_backends);
     tls_files_free(a->parts.tls_files);
     if (a->state.proxy)
         proxy_free(a->state.proxy);
@@ -771,7 +729,6 @@ static void close_parts(struct agent *a)
     arena_done(&a->self_arena);
     arena_done(&a->former_self_arena);
     mem_free(a->state.epoch);
-    container_services_free(a->parts.container_services);
     groups_free(a->parts.groups);
     agent_loop_done(a);
     mem_free(a->identity);
@@ -821,7 +778,7 @@ static int start_serving(struct agent *a, struct err *err)
         stop_serving(a);
         return -1;
     }
-    state_file_remove(a->state.files, LOCAL_ENVOY_RECORD);
+    state_file_remove(a->state.files, OTHER_PROXY_RECORD);
     agent_loop_start(a);
     report_soon(a->report);
     if (a->state.confinement.keeps_admin.code)
@@ -892,6 +849,7 @@ static void free_agent(struct agent *a)
         state_dir_free(a->state.files);
         loop_free(a->state.loop);
     }
+    mem_free(a->state.modules);
     agent_member_done(&a->state.member);
     agent_settings_done(&a->state.settings);
     deputy_stop();
@@ -921,6 +879,7 @@ struct agent *agent_open(const struct agent_options *o, struct err *err)
     a->state.owner = a;
     a->state.hooks = &hooks;
     a->parts.state = &a->state;
+    a->parts.app_ports = &a->app_ports;
     catalog_init(&a->state.catalog);
     resources_init(&a->state.held);
     map_init(&a->state.subscriptions);

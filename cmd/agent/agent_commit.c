@@ -27,12 +27,6 @@
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/subscriptions.h"
 #include "cmd/agent/state/uplink.h"
-#include "cmd/modules/consul/agent/consul.h"
-#include "cmd/modules/consul/agent/reader.h"
-#include "cmd/modules/grpc/agent/xds.h"
-#include "cmd/modules/sites/agent/site_backends.h"
-#include "cmd/modules/workload/agent/jwts.h"
-#include "cmd/modules/workload/agent/workload_api.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -124,12 +118,6 @@ static void subscribe_ahead(struct agent *a, const struct snapshot *s)
     }
 }
 
-static void follow_credentials(struct agent *a)
-{
-    jwts_follow(a->parts.jwts);
-    workload_api_follow(a->parts.workload_api);
-}
-
 static void adopt(struct agent *a, struct snapshot *s)
 {
     host_changes_unsettle(&a->changes);
@@ -140,9 +128,7 @@ static void adopt(struct agent *a, struct snapshot *s)
     snapshot_unref(a->state.snapshot);
     a->state.snapshot = s;
     agent_apply_host(a);
-    xds_follow(a->parts.xds);
-    site_backends_follow(a->parts.site_backends);
-    follow_credentials(a);
+    agent_tell_modules(&a->state, MODULE_SNAPSHOT);
     timer_in(&a->save_timer, a->is_save_awaited ? 0 : SAVE_MS);
 }
 
@@ -159,7 +145,7 @@ void agent_follow_listings(struct agent *a)
         timer_set(&a->listings_timer, back_ms + HOSTS_RETURN_MS);
     a->state.listings = listings_read(&a->state.held, caller.ns, before, awaits_hosts);
     if (a->state.listings != before) {
-        consul_reader_follow(consul_reader(a->parts.consul));
+        agent_tell_modules(&a->state, MODULE_LISTINGS);
         if (a->parts.names)
             names_follow_listings(a->parts.names);
     }
@@ -231,8 +217,7 @@ int agent_commit_endpoints(struct agent *a, struct resources *r, struct str epoc
     resources_init(&changed);
     if (a->state.snapshot && a->state.epoch && str_eq(epoch, str_from(a->state.epoch)) &&
         endpoints_alone(&a->state.held, r, &changed))
-        rc = endpoints_apply(a->state.proxy, a->parts.xds, a->state.snapshot, &a->state.self,
-                             &changed, &has_roles, &f);
+        rc = endpoints_apply(&a->state, &changed, &has_roles, &f);
     members_move = endpoints_move_members(&changed);
     resources_done(&changed);
     arena_done(&arena);
@@ -258,12 +243,12 @@ void agent_apply_services(struct agent *a, bool is_offer_new)
     agent_rebuild_self(a);
     agent_compile_again(a);
     agent_refresh_capture(a); /* ports are closed even if nothing could be compiled */
-    follow_credentials(a);    /* and credentials are withdrawn */
+    agent_tell_modules(&a->state, MODULE_SERVICES);
     if (!is_offer_new)
         return;
     host_setup_check(a->parts.host_setup);
     health_follow(a->parts.health);
-    consul_follow_drains(a->parts.consul, a->parts.drains);
+    agent_tell_modules(&a->state, MODULE_OFFER);
     if (a->parts.link)
         link_register(a->parts.link);
     if (a->parts.certs)
@@ -279,7 +264,7 @@ void agent_apply_containers(struct agent *a)
     if (agent_update_services(a))
         agent_apply_services(a, true);
     has_new_ports = container_guard_refresh(a->parts.container_guard);
-    /* They show the addresses of Nomad's allocations. */
+    /* They show the addresses of containers that no runtime lists. */
     if (has_new_ports && agent_update_services(a))
         agent_apply_services(a, true);
     if (has_new_ports || agent_is_capture_due(a))
@@ -435,8 +420,7 @@ void agent_take_addresses(void *arg, struct str name)
         agent_compile_again(a);
     } else if (a->state.snapshot) {
         agent_read_catalog_again(a);
-        endpoints_apply_name(a->state.proxy, a->parts.xds, a->state.snapshot, &a->state.self,
-                             &a->state.catalog, name);
+        endpoints_apply_name(&a->state, name);
         names_follow_endpoints(a->parts.names);
     }
 }
@@ -453,8 +437,12 @@ void agent_drop_idle_subscriptions(struct agent *a)
 {
     int64_t now_ms = loop_now_ms(a->state.loop);
 
-    if (now_ms - a->idle_checked_ms < IDLE_CHECK_MS || xds_has_clients(a->parts.xds))
+    if (now_ms - a->idle_checked_ms < IDLE_CHECK_MS)
         return;
+    EACH_MODULE (m, &a->state, needs_subscriptions) {
+        if (m->hooks->needs_subscriptions(m->self))
+            return;
+    }
     a->idle_checked_ms = now_ms;
     if (subscriptions_drop_idle(&a->state))
         timer_in(&a->save_timer, SAVE_MS);

@@ -33,8 +33,6 @@
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/unreachable_file.h"
 #include "cmd/agent/state/uplink.h"
-#include "cmd/modules/consul/agent/consul.h"
-#include "cmd/modules/grpc/agent/xds.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/deputy.h"
 #include "mesh/os/log.h"
@@ -211,7 +209,7 @@ static void maintain_parts(struct agent *a, bool has_network_changed)
     names_check(a->parts.names, has_network_changed);
     check_forwarding(a);
     retry_logs(a);
-    xds_refresh_files(a->parts.xds);
+    agent_tell_modules(&a->state, MODULE_PERIOD);
     agent_drop_idle_subscriptions(a);
     if (!a->standalone)
         unreachable_file_save(&a->state);
@@ -299,7 +297,7 @@ static void settle(struct agent *a, uint64_t generation)
         host_changes_unsettle(&a->changes);
         if (a->has_save_failed)
             a->is_save_awaited = true; /* the disk may have room by now */
-        consul_flush(a->parts.consul);
+        agent_tell_modules(&a->state, MODULE_FLUSH);
         review_host(h);
     }
     apply_changes(a, read_stale_facts(h));

@@ -7,6 +7,7 @@
  *     standalone.c     reads the configuration from a folder instead of a server
  *     agent_commit.c   applies commits
  *     agent_host.c     describes this host to the compiler, and applies capture rules and names
+ *     agent_modules.c  opens and closes the modules
  */
 #pragma once
 
@@ -43,7 +44,6 @@ struct agent {
     struct director director;
     struct endpoint_names *endpoint_names;
     struct standalone *standalone; /* NULL: a member of a mesh */
-    struct containers *containers; /* NULL: capture is off */
     struct direct *direct;         /* connections that bypass the agent; NULL: not known */
     struct reversed_flows *reversed_flows;
     struct backstop *backstop; /* NULL: capture is off */
@@ -81,12 +81,12 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
 /* Report readiness once traffic is captured. If the rules are refused, that is logged, and the
  * agent serves anyway. */
 void agent_note_ready(struct agent *a);
-/* Pass the listings of `held` to the parts that answer Consul's clients. */
+/* Pass the listings of `held` to the DNS server and the modules. */
 void agent_follow_listings(struct agent *a);
 /* Read the catalog again if it is old, and discard the findings. */
 void agent_read_catalog_again(struct agent *a);
-/* Follow the containers of this host, the ports that are published to them, and the registrations
- * by Consul's API. */
+/* Follow the containers of this host, the ports that are published to them, and the services
+ * that modules add. */
 void agent_apply_containers(struct agent *a);
 /* Apply a commit that changes only endpoints, without compiling. Returns -1, and does nothing, for
  * any other commit. */
@@ -101,7 +101,6 @@ bool agent_is_in_force(const struct agent *a);
 void agent_compile_again(struct agent *a);
 /* Apply the new addresses of an endpoint that has a DNS name. */
 void agent_take_addresses(void *arg, struct str name);
-/* The calls of gRPC programs that use xDS need not pass the proxy, so their use is not known. */
 void agent_drop_idle_subscriptions(struct agent *a);
 /* Rules of the reserve that cannot be compiled must not stand in the way of later changes. */
 void agent_apply_fallback(struct agent *a);
@@ -145,6 +144,8 @@ void agent_rebuild_self(struct agent *a);
 bool agent_find_applications(struct agent *a);
 /* Read services.d into a fresh arena. After a failure the services in force stay. */
 int agent_read_services(struct agent *a, struct err *err);
+/* Let the modules add their services to those of the files anew. */
+void agent_add_services(struct agent *a);
 /* Bring the services that follow those of the files up to date. True: they have changed. */
 bool agent_update_services(struct agent *a);
 int agent_init_self(struct agent *a, struct err *err);
@@ -164,6 +165,12 @@ bool agent_is_capture_due(const struct agent *a);
 /* Apply a new snapshot to capture and names. A failure does not reject the commit: the proxy
  * serves, and the periodic check tries again. */
 void agent_apply_host(struct agent *a);
+
+/* ---- agent_modules.c ---- */
+
+void agent_modules_init(struct agent *a);
+int agent_modules_open(struct agent *a, enum module_stage stage, struct err *err);
+void agent_modules_close(struct agent *a, enum module_stage stage);
 
 /* ---- standalone.c ---- */
 

@@ -20,11 +20,6 @@
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/unreachable_file.h"
 #include "cmd/agent/state/uplink.h"
-#include "cmd/modules/consul/agent/consul.h"
-#include "cmd/modules/gossip/agent/neighbours.h"
-#include "cmd/modules/grpc/agent/xds.h"
-#include "cmd/modules/workload/agent/jwts.h"
-#include "cmd/modules/workload/agent/workload_api.h"
 #include "mesh/base/limits.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/os/log.h"
@@ -87,7 +82,7 @@ void agent_stop(struct agent *a)
              uplink_is_up(a->state.uplink) && !a->state.is_host_stopping ? WITHDRAW_MS : 1);
     if (a->parts.link)
         link_withdraw(a->parts.link);
-    neighbours_leave(a->parts.neighbours);
+    agent_tell_modules(&a->state, MODULE_STOP);
 }
 
 /* Close the DNS sockets, which would block an agent that starts after a crash of the successor. */
@@ -177,20 +172,14 @@ void agent_retire(struct agent *a, bool is_captured)
     report_leave(a->report, NULL, -1);
     admin_free(a->parts.admin);
     a->parts.admin = NULL;
-    xds_free(a->parts.xds);
-    a->parts.xds = NULL;
-    workload_api_free(a->parts.workload_api);
-    a->parts.workload_api = NULL;
-    jwts_free(a->parts.jwts);
-    a->parts.jwts = NULL;
+    agent_modules_close(a, MODULE_WITH_LINK);
     certs_retire(a->parts.certs);
-    consul_retire(a->parts.consul);
+    agent_tell_modules(&a->state, MODULE_RETIRE);
+    agent_modules_close(a, MODULE_WITH_HEALTH);
     health_free(a->parts.health);
     a->parts.health = NULL;
     drains_free(a->parts.drains);
     a->parts.drains = NULL;
-    neighbours_free(a->parts.neighbours); /* the successor is the same gossip member */
-    a->parts.neighbours = NULL;
     link_free(a->parts.link);
     a->parts.link = NULL;
     if (a->parts.names)
@@ -200,8 +189,8 @@ void agent_retire(struct agent *a, bool is_captured)
     self_test_free(a->parts.self_test);
     a->parts.self_test = NULL;
     leave_capture(a, is_captured);
-    containers_free(a->containers);
-    a->containers = NULL;
+    containers_free(a->parts.containers);
+    a->parts.containers = NULL;
     /* the successor tracks these connections */
     direct_free(a->direct, loop_wall_ms(a->state.loop));
     a->direct = NULL;

@@ -37,10 +37,12 @@ static uint64_t spare_capabilities(const struct agent_settings *s, struct err *w
 /* The agent does not start while an ended connection of another program has one of these ports. */
 static void clear_ports(const struct agent_settings *s)
 {
-    const struct addr *const all[] = {&s->admin, &s->metrics, &s->health, &s->xds, &s->consul_api};
+    const struct addr *const all[] = {&s->admin, &s->metrics, &s->health};
 
     for (size_t i = 0; i < COUNT(all); i++)
         port_clear(all[i]);
+    for (size_t i = 0; i < s->listener_count; i++)
+        port_clear(&s->listeners[i]);
 }
 
 int confinement_apply(const struct agent_settings *s, struct agent_confinement *out,

@@ -1,6 +1,6 @@
 #include "cmd/agent/endpoints.h"
 
-#include "cmd/modules/grpc/agent/xds.h"
+#include "cmd/agent/state/state.h"
 #include "mesh/catalog/listing.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/compile/endpoints.h"
@@ -61,18 +61,20 @@ bool endpoints_alone(const struct resources *held, const struct resources *next,
 }
 
 /* Update the clusters of a service: one for each port and subset. */
-static void apply_service(struct proxy *p, struct xds *x, const struct snapshot *s,
-                          const struct self *self, struct str service, const struct catalog *c)
+static void apply_service(const struct agent_state *a, struct str service, const struct catalog *c)
 {
+    const struct snapshot *s = a->snapshot;
+
     for (size_t i = 0; i < s->cluster_count; i++) {
         struct endpoint_set *set;
 
         if (!s->clusters[i]->rule || !str_eq(s->clusters[i]->rule->service, service))
             continue;
         set = compile_endpoints(s->clusters[i], c->workloads, c->workload_count,
-                                self->name_addresses);
-        proxy_set_endpoints(p, set);
-        xds_set_endpoints(x, set);
+                                a->self.name_addresses);
+        proxy_set_endpoints(a->proxy, set);
+        EACH_MODULE (m, a, set_endpoints)
+            m->hooks->set_endpoints(m->self, set);
         part_unref(set);
     }
 }
@@ -115,8 +117,7 @@ static bool moves_a_share(const struct snapshot *s, const struct resources *chan
     return false;
 }
 
-int endpoints_apply(struct proxy *p, struct xds *x, const struct snapshot *s,
-                    const struct self *self, const struct resources *changed, bool *has_roles,
+int endpoints_apply(const struct agent_state *a, const struct resources *changed, bool *has_roles,
                     struct findings *f)
 {
     const struct map_entry *e;
@@ -125,24 +126,24 @@ int endpoints_apply(struct proxy *p, struct xds *x, const struct snapshot *s,
 
     catalog_init(&c);
     rc = catalog_read(changed, &c, f);
-    if (rc == 0 && (has_new_names(&c, self) || moves_a_share(s, changed)))
+    if (rc == 0 && (has_new_names(&c, &a->self) || moves_a_share(a->snapshot, changed)))
         rc = -1;
     for (size_t i = 0; rc == 0 && (e = map_each(&changed->by_key, &i));) {
         if (str_starts(e->key, STR(ENDPOINTS)))
-            apply_service(p, x, s, self, str_sub(e->key, sizeof(ENDPOINTS) - 1, e->key.n), &c);
+            apply_service(a, str_sub(e->key, sizeof(ENDPOINTS) - 1, e->key.n), &c);
     }
     for (size_t i = 0; i < c.workload_count; i++)
         *has_roles |= role_is_set(&c.workloads[i]->labels);
-    if (rc == 0 && c.members && snapshot_members(s))
-        apply_members(p, &c, self);
-    xds_notify(x);
+    if (rc == 0 && c.members && snapshot_members(a->snapshot))
+        apply_members(a->proxy, &c, &a->self);
+    agent_tell_modules(a, MODULE_ENDPOINTS);
     catalog_done(&c);
     return rc;
 }
 
-void endpoints_apply_name(struct proxy *p, struct xds *x, const struct snapshot *s,
-                          const struct self *self, const struct catalog *c, struct str dns_name)
+void endpoints_apply_name(const struct agent_state *a, struct str dns_name)
 {
+    const struct catalog *c = &a->catalog;
     struct str last = STR_NONE;
 
     for (size_t i = 0; i < c->workload_count; i++) {
@@ -151,9 +152,9 @@ void endpoints_apply_name(struct proxy *p, struct xds *x, const struct snapshot 
         if (!str_eq(w->dns_name, dns_name) || str_eq(w->service, last))
             continue;
         last = w->service;
-        apply_service(p, x, s, self, w->service, c);
+        apply_service(a, w->service, c);
     }
-    xds_notify(x);
+    agent_tell_modules(a, MODULE_ENDPOINTS);
 }
 
 bool endpoints_move_members(const struct resources *changed)

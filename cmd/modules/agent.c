@@ -1,5 +1,5 @@
 /* The column "agent" of the table of modules. */
-#include "cmd/agent/state/module.h"
+#include "cmd/agent/config/module.h"
 #include "cmd/modules/table.h"
 
 #include <stddef.h>

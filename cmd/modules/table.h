@@ -21,8 +21,8 @@
     ROW(traffic,     NO,   YES,   YES, NO,       NO) \
     ROW(deploy,      YES,  YES,   YES, NO,       NO) \
     ROW(sites,       YES,  YES,   YES, NO,       NO) \
-    ROW(consul,      YES,  NO,    YES, NO,       NO) \
     ROW(docker,      YES,  NO,    YES, NO,       NO) \
+    ROW(consul,      YES,  NO,    YES, NO,       NO) \
     ROW(providers,   NO,   YES,   YES, YES,      NO) \
     ROW(envoy,       NO,   YES,   YES, NO,       NO) \
     ROW(gateway_api, NO,   YES,   YES, YES,      NO) \

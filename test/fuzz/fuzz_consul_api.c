@@ -14,6 +14,7 @@
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
 #include "cmd/modules/consul/agent/consul.h"
+#include "cmd/modules/consul/agent/settings.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/problems.h"
@@ -86,8 +87,8 @@ static void answer_as_consul(struct serve_request *r)
 static void on_event(struct agent *a, enum agent_event event)
 {
     (void)a;
-    if (event == AGENT_CONSUL_CHANGED)
-        (void)consul_update_services(host.consul, &no_containers);
+    if (event == AGENT_SOURCE_CHANGED)
+        (void)consul_add_services(host.consul, &no_containers, false);
 }
 
 static void start_api(void)
@@ -100,7 +101,7 @@ static void start_api(void)
               0);
     inherit_add(&a->inherited, dup(api_socket));
     host.consul = consul_new(a);
-    consul_add_services(host.consul, &no_containers);
+    (void)consul_add_services(host.consul, &no_containers, true);
     consul_start(host.consul, &host.tools, NULL, host.audit);
 }
 
@@ -128,10 +129,10 @@ static void host_open(bool has_previous)
     CHECK_INT(agent_settings_read(host.dir, host.dir, "s", NULL, &a->settings, &err), 0);
     host.audit = audit_queue_new(a);
     a->settings.marks.own = 0; /* a mark needs a capability */
-    a->settings.consul_api = api_address;
-    a->settings.consul_merge = has_previous;
+    consul_settings(&a->settings)->api = api_address;
+    consul_settings(&a->settings)->merges = has_previous;
     if (has_previous)
-        a->settings.consul_previous = mock_address;
+        consul_settings(&a->settings)->previous = mock_address;
     host.tools = (struct probe_tools){.loop = a->loop, .resolver = resolver_new(a->loop, NULL, 0)};
     host.mock = serve_new(a->loop, dup(mock_socket), &mock, &err);
     start_api();

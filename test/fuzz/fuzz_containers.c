@@ -1,7 +1,7 @@
 /* Whatever the labels of a container say, they make one section of services.d at most. */
 #include <stdlib.h>
 
-#include "cmd/agent/containers/mislabelled.h"
+#include "cmd/modules/docker/agent/mislabelled.h"
 #include "cmd/modules/docker/cli/container_api.h"
 #include "mesh/format/json.h"
 

@@ -161,9 +161,6 @@ def main() -> int:
             if source != target and target.split("/")[0] in TOP_FOLDERS:
                 print(f"{source} -> {target} {count}")
     errors = check(layers, ROOT)
-    # Includes that predate the table. The lists may only shrink.
-    known = {line for f in HERE.glob("upward-*.txt") for line in f.read_text().splitlines()}
-    errors = [e for e in errors if re.sub(r":\d+: (\S+): .*", r" \1", e) not in known]
     for error in errors:
         print(error, file=sys.stderr)
     return 1 if errors else 0

@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "cmd/agent/certs/certs.h"
-#include "cmd/modules/grpc/agent/grpc_files.h"
 #include "cmd/agent/certs/recovery.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
@@ -42,7 +41,7 @@
 #define REPORT_MS    4000 /* a failed renewal is a problem once the pause between tries is this long */
 #define STORED_MS    2000 /* between two looks of a retired agent at the files of its successor */
 #define NONE_MS      4000 /* the longest pause while a service has no certificate at all: it cannot serve */
-#define REREAD_MS    (GRPC_FILES_REFRESH_S * 1000 + 5000) /* until gRPC programs have read new files, with a margin */
+#define REREAD_MS    (CERTS_REREAD_S * 1000 + 5000) /* until gRPC programs have read new files, with a margin */
 
 enum { N_LOOK = 1, N_REREAD = 2 };
 

@@ -28,7 +28,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/config/check_keys.h"
-#include "cmd/agent/config/identity_keys.h"
+#include "cmd/agent/config/module.h"
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/shared_ports.h"
 #include "mesh/base/limits.h"
@@ -273,9 +273,12 @@ bool agent_has_port(const struct agent_settings *s, uint16_t port)
 {
     if (s->dns && port >= s->dns_port && port < s->dns_port + CAPTURE_DNS_MAX)
         return true; /* one for each nameserver */
+    for (size_t i = 0; i < s->listener_count; i++) {
+        if (port == s->listeners[i].port)
+            return true;
+    }
     return port == s->outbound.port || port == s->inbound.port || port == s->admin.port ||
-           port == s->metrics.port || port == s->health.port || (s->xds.family && port == s->xds.port) ||
-           (s->consul_api.family && port == s->consul_api.port) || (s->consul_dns.family && port == s->consul_dns.port);
+           port == s->metrics.port || port == s->health.port;
 }
 
 #define REPORT(r, at, key, code, ...)                                                              \
@@ -525,7 +528,10 @@ static void read_service(struct reading *r, const struct settings_section *at)
         REPORT(r, at, "direct_grpc", FIND_VALUE, "service %.*s: direct_grpc needs a server", STR_ARG(s.name));
     s.jwts = w->jwts;
     s.has_workload_api = w->workload_api;
-    identity_keys_check(&s, r->out->services, r->out->service_count, r->settings->standalone_dir != NULL, r->file, at, r->findings);
+    for (size_t i = 0; agent_modules[i]; i++) {
+        if (agent_modules[i]->check_service)
+            agent_modules[i]->check_service(&s, r->out->services, r->out->service_count, r->settings->standalone_dir != NULL, r->file, at, r->findings);
+    }
     check_container_names(r, at, &s, w->callers.containers);
     r->out->container_keys[r->out->service_count] = w->callers.containers;
     if (r->file.n)

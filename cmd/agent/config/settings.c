@@ -1,5 +1,6 @@
 /* What an agent is told (agent.ini, resolv.conf) and who it is (agent.json, written by join). */
 #include <errno.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +9,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/guard.h"
 #include "cmd/agent/config/account_cache.h"
+#include "cmd/agent/config/module.h"
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/limits.h"
@@ -16,7 +18,6 @@
 #include "mesh/document/encode.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
-#include "cmd/modules/gossip/swim/gossip.h"
 #include "mesh/kinds/common.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
@@ -72,42 +73,6 @@ static int check_conntrack_max(struct str text, struct err *err)
     if (str_eq(text, STR("auto")) || str_eq(text, STR("off")) || str_uint(text, 1, CONNTRACK_LIMIT_MAX, &number))
         return 0;
     return err_set(err, ERR_INVALID, "must be auto, off, or a number from 1 to %u", CONNTRACK_LIMIT_MAX);
-}
-
-/* Consul's configuration writes the domain with a final dot. */
-static struct str without_final_dot(struct str domain)
-{
-    return str_ends(domain, STR(".")) ? str_sub(domain, 0, domain.n - 1) : domain;
-}
-
-static int check_consul_domain(struct str text, struct err *err)
-{
-    struct str rest = without_final_dot(text), label;
-    bool is_valid = rest.n > 0 && rest.n <= 128 && !str_ends(rest, STR("."));
-
-    while (is_valid && str_next(&rest, '.', &label))
-        is_valid = identity_label_ok(label);
-    return is_valid ? 0 : err_set(err, ERR_INVALID, "must be off, or a domain in lower case, such as consul");
-}
-
-static int check_consul_datacenter(struct str text, struct err *err)
-{
-    bool is_valid = text.n > 0 && text.n <= 63;
-
-    for (size_t i = 0; is_valid && i < text.n; i++)
-        is_valid = text.p[i] && strchr("abcdefghijklmnopqrstuvwxyz0123456789-_", text.p[i]);
-    return is_valid ? 0 : err_set(err, ERR_INVALID, "must be up to 63 lower-case letters, digits, '-' and '_'");
-}
-
-static int check_consul_users(struct str list, struct err *err)
-{
-    struct str item;
-
-    while (str_next(&list, ',', &item)) {
-        if (str_trim(item).n == 0 || str_has(str_trim(item), ' '))
-            return err_set(err, ERR_INVALID, "must be names or numbers of users, separated by commas");
-    }
-    return 0;
 }
 
 bool agent_allows_container(const struct agent_settings *s, struct str ns, struct str name)
@@ -193,10 +158,6 @@ static const struct field rows[] = {
     {"dns_port", FIELD_PORT, SCHEMA_AT(agent_settings, dns_port), .def = CAPTURE_DNS,
      .meaning = "Port that receives the queries to the first nameserver. Further nameservers use "
                 "the following ports."},
-    {"gossip_port", FIELD_UINT32, SCHEMA_AT(agent_settings, gossip_port), .flags = FIELD_BOUNDED, .def = GOSSIP_PORT,
-     SCHEMA_BOUNDS(0, UINT16_MAX),
-     .meaning = "UDP and TCP port for gossip, if it is enabled in the zone of this host. 0 "
-                "excludes the host."},
     {"outbound", FIELD_ADDRESS, SCHEMA_AT(agent_settings, outbound),
      SCHEMA_DEFAULT("0.0.0.0:15001"),
      .meaning = "Address that receives redirected outbound connections. Its port is also opened "
@@ -210,25 +171,6 @@ static const struct field rows[] = {
      SCHEMA_DEFAULT("127.0.0.1:15020"), .flags = FIELD_MAY_BE_OFF, .meaning = "Address of the metrics and health pages."},
     {"health", FIELD_ADDRESS, SCHEMA_AT(agent_settings, health), SCHEMA_DEFAULT("0.0.0.0:15021"),
      .flags = FIELD_MAY_BE_OFF, .meaning = "Address that serves only the health pages, for load balancers."},
-    {"xds", FIELD_ADDRESS, SCHEMA_AT(agent_settings, xds), .flags = FIELD_MAY_BE_OFF,
-     .meaning = "Loopback address for gRPC programs that cannot use the socket /run/weft/xds.sock, such as 127.0.0.1:15010. By default off."},
-    {"consul_api", FIELD_ADDRESS, SCHEMA_AT(agent_settings, consul_api), .flags = FIELD_MAY_BE_OFF,
-     .meaning = "Address at which programs and containers of this host reach Consul's HTTP API, such as 127.0.0.1:8500. By default off."},
-    {"consul_previous", FIELD_ADDRESS, SCHEMA_AT(agent_settings, consul_previous), .flags = FIELD_MAY_BE_OFF,
-     .meaning = "Address of the HTTP API of a Consul agent that still runs. It gets the requests that weft does not "
-                "support, such as those for keys. By default off."},
-    {"consul_merge", FIELD_SWITCH, SCHEMA_AT(agent_settings, consul_merge), .def = 1,
-     .meaning = "Repeat registrations at consul_previous, and include its instances in answers. With off, discovery does not depend on it."},
-    {"consul_dns", FIELD_ADDRESS, SCHEMA_HAS(agent_settings, consul_dns), .flags = FIELD_MAY_BE_OFF,
-     .meaning = "Address at which anybody may ask for the names of consul_domain. The default is 127.0.0.1:8600, or off while consul_previous is set."},
-    {"consul_previous_dns", FIELD_ADDRESS, SCHEMA_AT(agent_settings, consul_previous_dns), .flags = FIELD_MAY_BE_OFF,
-     .meaning = "Address of the DNS port of a Consul agent that still runs. It gets the queries at consul_dns that weft cannot answer. By default off."},
-    {"consul_domain", FIELD_STRING, SCHEMA_AT(agent_settings, consul_domain), .check = check_consul_domain,
-     .meaning = "Domain in which Consul's DNS names are answered, such as consul. By default off."},
-    {"consul_datacenter", FIELD_STRING, SCHEMA_AT(agent_settings, consul_datacenter), SCHEMA_DEFAULT("dc1"), .check = check_consul_datacenter,
-     .meaning = "Name of the datacenter in Consul's API and DNS names."},
-    {"consul_users", FIELD_STRING, SCHEMA_AT(agent_settings, consul_users), .check = check_consul_users,
-     .meaning = "Users who may register services at consul_api, besides root; names or numbers, separated by commas."},
     {"page_hosts", FIELD_TEXT, SCHEMA_AT(agent_settings, page_hosts), SCHEMA_DEFAULT(""),
      .meaning = "Host names under which admin and metrics can be reached, besides IP addresses and localhost; separated by commas."},
     {"access_log", FIELD_TEXT, SCHEMA_AT(agent_settings, access_log), SCHEMA_DEFAULT(""),
@@ -240,11 +182,50 @@ static const struct field rows[] = {
 };
 /* clang-format on */
 
-static SCHEMA(schema, "[agent]", agent_settings, rows);
+/* Those rows, and then those of the modules, whose values follow struct agent_settings. */
+static struct field all_rows[2 * COUNT(rows)];
+static struct schema schema = {.name = "[agent]", .fields = all_rows};
+
+/* Return where the values of a module begin, or for NULL where all end. */
+static size_t offset_of(const struct agent_module *module)
+{
+    const size_t step = sizeof(max_align_t);
+    size_t offset = sizeof(struct agent_settings);
+
+    for (size_t i = 0;; i++) {
+        offset = (offset + step - 1) / step * step;
+        if (!agent_modules[i] || agent_modules[i] == module)
+            return offset;
+        offset += agent_modules[i]->settings ? agent_modules[i]->settings->size : 0;
+    }
+}
+
+static void add_rows(const struct field *fields, size_t count, size_t offset)
+{
+    assert(schema.count + count <= COUNT(all_rows));
+    for (size_t i = 0; i < count; i++) {
+        struct field *row = &all_rows[schema.count++];
+
+        *row = fields[i];
+        assert(!row->count_offset && !row->default_offset);
+        row->offset += offset;
+        row->has_offset += row->has_offset ? offset : 0;
+    }
+}
+
+static void join_rows(void)
+{
+    add_rows(rows, COUNT(rows), 0);
+    for (const struct agent_module *const *m = agent_modules; *m; m++) {
+        if ((*m)->settings)
+            add_rows((*m)->settings->fields, (*m)->settings->count, offset_of(*m));
+    }
+    schema.size = offset_of(NULL);
+}
 
 static const struct settings_type agent_type = {"agent", &schema, false, NULL};
 
-const struct settings_file agent_ini = {
+static const struct settings_file agent_file = {
     "weft-agent.ini",
     "/etc/weft/agent.ini",
     "settings of the weft agent",
@@ -254,6 +235,26 @@ const struct settings_file agent_ini = {
     &agent_type,
     1,
 };
+
+const struct settings_file *agent_ini(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    (void)pthread_once(&once, join_rows); /* it cannot fail */
+    return &agent_file;
+}
+
+void *agent_module_settings(const struct agent_settings *s, const struct agent_module *module)
+{
+    return s->values + offset_of(module);
+}
+
+void agent_settings_add_listener(struct agent_settings *s, const struct addr *at)
+{
+    assert(s->listener_count < schema.count - COUNT(rows));
+    if (at->family)
+        s->listeners[s->listener_count++] = *at;
+}
 
 /* *there is false only if the file is known to be absent. Fails if this user may not look. */
 static int look_for(const char *path, bool *there, struct err *err)
@@ -269,13 +270,17 @@ static int look_for(const char *path, bool *there, struct err *err)
 /* A missing file is an empty one: every key has a default. */
 static int read_ini(const char *path, bool prints, struct arena *a, struct agent_settings *out, struct err *err)
 {
+    const struct settings_type *type = agent_ini()->types;
     struct settings_section *sections = NULL;
+    void *defaults = arena_array(a, 1, schema.size);
     struct findings f;
     struct buf text;
     bool there;
     int rc = -1;
 
-    schema_defaults(&schema, out);
+    schema_defaults(&schema, defaults);
+    *out = *(const struct agent_settings *)defaults;
+    out->values = defaults;
     if (look_for(path, &there, err))
         return -1;
     if (!there)
@@ -283,13 +288,14 @@ static int read_ini(const char *path, bool prints, struct arena *a, struct agent
     buf_init(&text, FILE_BYTES);
     findings_init(&f, a);
     if (file_read(path, &text, err) == 0) {
-        rc = settings_parse(buf_str(&text), arena_str(a, str_from(path)), &agent_type, 1, a,
+        rc = settings_parse(buf_str(&text), arena_str(a, str_from(path)), type, 1, a,
                             &sections, &f);
         if (f.first && prints) /* warnings too */
             (void)command_findings(&f, rc ? err : &(struct err){0});
     }
     if (rc == 0 && sections) {
         *out = *(const struct agent_settings *)sections->values;
+        out->values = sections->values;
         out->ignored = sections->ignored;
     }
     out->locality = arena_str(a, out->locality);
@@ -341,27 +347,13 @@ bool agent_has_page_host(const struct agent_settings *s, struct str host)
     return false;
 }
 
-static bool is_same_listener(const struct addr *listener, const struct addr *to)
+static int check_modules(struct agent_settings *s, const char *path, struct arena *a, struct err *err)
 {
-    return listener->port == to->port && (addr_is_any(listener) || addr_is_any(to) || addr_same_ip(listener, to));
-}
-
-/* Check the keys for Consul against the others, and bring the domain into its one form. */
-static int settle_consul(struct agent_settings *s, bool is_standalone, const char *path, struct err *err)
-{
-    s->consul_domain = str_eq(s->consul_domain, STR("off")) ? STR_NONE : without_final_dot(s->consul_domain);
-    if (is_standalone && (s->consul_api.family || s->consul_domain.n))
-        return err_set(err, ERR_INVALID, "%s: consul_api and consul_domain need a server, and do not work with --standalone", path);
-    if (s->consul_domain.n && !s->dns)
-        return err_set(err, ERR_INVALID, "%s: consul_domain needs dns = on", path);
-    if (s->consul_previous.family && (!s->consul_api.family || is_same_listener(&s->consul_api, &s->consul_previous)))
-        return err_set(err, ERR_INVALID, "%s: consul_previous needs consul_api, at another port", path);
-    if (s->consul_dns.family && !s->consul_domain.n)
-        return err_set(err, ERR_INVALID, "%s: consul_dns needs consul_domain", path);
-    if (s->consul_previous_dns.family && (!s->consul_dns.family || is_same_listener(&s->consul_dns, &s->consul_previous_dns)))
-        return err_set(err, ERR_INVALID, "%s: consul_previous_dns needs consul_dns, at another port", path);
-    if (s->consul_users.n && !s->consul_api.family)
-        return err_set(err, ERR_INVALID, "%s: consul_users needs consul_api", path);
+    s->listeners = ARENA_ARRAY(a, schema.count - COUNT(rows) + 1, struct addr);
+    for (const struct agent_module *const *m = agent_modules; *m; m++) {
+        if ((*m)->check_settings && (*m)->check_settings(s, err))
+            return err_wrap(err, "%s", path);
+    }
     return 0;
 }
 
@@ -378,20 +370,18 @@ int agent_settings_parse(const char *config_dir, const char *state_dir, const ch
     rc = read_ini(path, true, &a, &s, err);
     if (rc == 0)
         rc = check_page_hosts(&s, path, err);
-    if (rc == 0 && s.xds.family && !addr_is_loopback(&s.xds))
-        rc = err_set(err, ERR_INVALID, "%s: xds: programs of this host alone may use it, so it is a loopback address, such as 127.0.0.1:15010", path);
+    if (standalone_dir)
+        s.standalone_dir = arena_str(&a, str_from(standalone_dir)).p;
     if (rc == 0)
-        rc = settle_consul(&s, standalone_dir != NULL, path, err);
+        rc = check_modules(&s, path, &a, err);
     if (rc == 0 && strcmp(s.mark_mask, "auto") != 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
         rc = err_wrap(err, "%s: mark_mask", path);
     s.node = NULL;
-    if (rc == 0)
-        s.as_read = node_copy(&a, encode_message(&schema, &s, &a));
-    s.consul_merge &= s.consul_previous.family != 0;
-    if (!s.has_consul_dns && s.consul_domain.n && !s.consul_previous.family)
-        s.consul_dns = (struct addr){.family = 4, .ip = {127, 0, 0, 1}, .port = 8600};
+    if (rc == 0) {
+        memcpy(s.values, &s, sizeof(s));
+        s.as_read = node_copy(&a, encode_message(&schema, s.values, &a));
+    }
     if (standalone_dir) {
-        s.standalone_dir = arena_str(&a, str_from(standalone_dir)).p;
         s.capture = s.has_capture ? s.capture : CAPTURE_OFF;
         s.dns = s.has_dns && s.dns;
     }
@@ -452,12 +442,12 @@ void agent_settings_compare(const struct agent_settings *running, const struct a
     struct buf list;
 
     buf_init(&list, bytes);
-    for (size_t i = 0; i < COUNT(rows); i++) {
-        const struct node *x = node_get(running->as_read, str_from(rows[i].name)),
-                          *y = node_get(read->as_read, str_from(rows[i].name));
+    for (size_t i = 0; i < schema.count; i++) {
+        const struct node *x = node_get(running->as_read, str_from(all_rows[i].name)),
+                          *y = node_get(read->as_read, str_from(all_rows[i].name));
 
-        if (strcmp(rows[i].name, "access_log") != 0 && (x && y ? !node_eq(x, y) : x != y))
-            buf_printf(&list, "%s%s", list.n ? ", " : "", rows[i].name);
+        if (strcmp(all_rows[i].name, "access_log") != 0 && (x && y ? !node_eq(x, y) : x != y))
+            buf_printf(&list, "%s%s", list.n ? ", " : "", all_rows[i].name);
     }
     str_fit(keys, bytes, buf_str(&list));
     buf_done(&list);

@@ -10,6 +10,8 @@
 #define CONFIG_DIR  "/etc/weft"
 #define STATE_DIR   "/var/lib/weft"
 #define SOCKET_PATH "/run/weft/agent.sock"
+/* In the state folder: another proxy serves this host. An agent that starts removes it. */
+#define OTHER_PROXY_RECORD "envoy.json"
 
 /* Limit (Servers): Addresses of servers that an agent keeps from its token, and likewise learns.
  * If exceeded: Further ones are not used. */
@@ -64,19 +66,24 @@ struct agent_settings {
     bool multiplex;
     struct addr outbound,
         inbound; /* capture ports, on wildcard and loopback addresses of both families */
-    struct addr admin, metrics, health, xds;     /* family 0: off */
-    struct addr consul_api;                      /* likewise */
-    struct addr consul_previous;                 /* likewise */
-    struct addr consul_dns, consul_previous_dns; /* likewise */
-    bool has_consul_dns, consul_merge;
-    struct str consul_domain; /* in lower case, without final dot; empty: off */
-    struct str consul_datacenter;
-    struct str consul_users; /* names or numbers, separated by commas */
+    struct addr admin, metrics, health; /* family 0: off */
     uint16_t dns_port;
-    uint32_t gossip_port; /* 0: gossip is off on this host */
+    char *values; /* of all keys, also those of modules */
+
+    /* Modules set these. */
+    struct addr *listeners; /* see agent_settings_add_listener() */
+    size_t listener_count;
+    struct str zone_domain; /* of dns.h's zone, in lower case, without final dot; empty: none */
+    bool serves_listings;   /* to programs and containers; see mesh/catalog/listing.h */
 };
 
-extern const struct settings_file agent_ini;
+struct agent_module;
+
+const struct settings_file *agent_ini(void); /* with the keys of the modules */
+/* Return the struct that the module's `settings` describe. */
+void *agent_module_settings(const struct agent_settings *s, const struct agent_module *module);
+/* Reserve the port of a module's key, unless that is off. */
+void agent_settings_add_listener(struct agent_settings *s, const struct addr *at);
 
 /* Read agent.ini. Every problem is printed to standard error, and `err` has the first. With a
  * `standalone_dir`, capture is off unless the file turns it on. */

@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "cmd/modules/consul/agent/consul_lookups.h"
 #include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/problems.h"
@@ -270,16 +269,6 @@ static size_t add_authority(const struct dns_query *q, uint8_t *out, size_t n, s
                              max);
 }
 
-/* Forwarding could loop, because the host's nameserver may be what asks. */
-static size_t deny_at_consul_port(const struct dns_server *d, struct str message, const struct dns_query *q, uint8_t *out, size_t max)
-{
-    const struct str name = {q->name, q->name_bytes}, zone = d->options.consul.domain;
-
-    if (!q->is_plain || !(str_eq(name, zone) || (name.n > zone.n && str_ends(name, zone) && name.p[name.n - zone.n - 1] == '.')))
-        return dns_format_answer(message, q, DNS_REFUSED, NULL, 0, 0, out, max);
-    return dns_add_authority(q, zone.n, 0, out, format(NULL, message, q, out, max), max);
-}
-
 enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool is_udp,
                        struct search_wait *w, uint8_t *out, size_t *n)
 {
@@ -292,15 +281,11 @@ enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool
     if (!dns_has_index(d, index) || !dns_parse_query(message, &q))
         return way;
     max = is_udp ? MIN(DNS_ANSWER_MAX, q.udp_bytes) : DNS_ANSWER_MAX;
-    *n = consul_names_answer(&d->options.consul, d->listings, message, &q, w, out, max);
+    *n = d->zone ? d->zone->answer(d->zone, d->listings, index == DNS_ZONE, message, &q, w, out, max) : 0;
     if (w->at)
         return WAY_WAIT;
-    if (*n == 0 && index == DNS_CONSUL && d->servers[index].family)
+    if (*n == 0 && index == DNS_ZONE)
         return WAY_FORWARD;
-    if (*n > 0 && index == DNS_CONSUL && q.type != DNS_SRV) /* HAProxy drops addresses that are marked as truncated */
-        dns_clear_cut(out);
-    if (*n == 0 && index == DNS_CONSUL)
-        *n = deny_at_consul_port(d, message, &q, out, max);
     if (*n > 0) {
         d->stats.answered++;
         d->stats.failed += (out[3] & 0xf) == DNS_SERVFAIL;
@@ -326,25 +311,13 @@ enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool
     return *n > 0 ? WAY_ANSWER : WAY_FORWARD;
 }
 
-static void note_consul_name(const struct dns_query *q)
-{
-    const char *remedy = "change the client to the name of a service in this datacenter";
-
-    if (q->type == DNS_PTR)
-        remedy = "weft has no reverse names, so stop forwarding those to this port";
-    else if (strstr(q->name, ".node."))
-        remedy = "weft knows only hosts that have a service, so register one there";
-    if (strchr(q->name, '.')) /* not the domain itself */
-        problem_keep_on(str_from(remedy), PROBLEM_NOTE_CONSUL, "a client has looked up a name that only Consul answers, such as %s: %s", q->name, remedy);
-}
-
 void dns_correct(struct dns_server *d, size_t index, uint8_t *answer, size_t n)
 {
     const struct dns_entry *e;
     struct dns_answer a;
 
-    if (index == DNS_CONSUL && dns_parse_answer((struct str){(const char *)answer, n}, &a) && a.question.is_plain && (answer[6] || answer[7]))
-        note_consul_name(&a.question);
+    if (index == DNS_ZONE && dns_parse_answer((struct str){(const char *)answer, n}, &a) && a.question.is_plain && (answer[6] || answer[7]))
+        d->zone->on_forwarded(&a.question);
     if (n < DNS_HEADER || (answer[3] & 0xf) != DNS_NXDOMAIN || !d->table ||
         !dns_parse_answer((struct str){(const char *)answer, n}, &a))
         return;
@@ -461,9 +434,9 @@ static void start_pulse(struct dns_server *d)
 
 static void stop_timers(struct dns_server *d)
 {
-    timer_stop(&d->consul_timer);
-    task_forget(&d->consul_task);
-    problem_clear(&d->consul_problem);
+    timer_stop(&d->zone_timer);
+    task_forget(&d->zone_task);
+    problem_clear(&d->zone_problem);
     timer_stop(&d->pulse);
     task_forget(&d->pulse_task);
     for (size_t i = 0; i < COUNT(d->pulse_fds); i++) {
@@ -500,12 +473,13 @@ struct dns_server *dns_server_open(const struct dns_options *o, struct err *err)
     d->search = dns_search_new(o->loop, o->mark);
     d->answer = mem_alloc(DNS_ANSWER_MAX);
     d->room = mem_alloc(DNS_MESSAGE_MAX);
-    d->servers[DNS_CONSUL] = o->consul.previous_port;
-    d->options.consul.lookups = consul_lookups_new(&d->options);
-    task_init(&d->consul_task, o->loop, dns_open_consul);
-    timer_init(&d->consul_timer, &d->consul_task, 1);
-    if (o->consul.port.family)
-        dns_open_consul(&d->consul_task, 0);
+    d->zone = o->open_zone ? o->open_zone(o->zone_arg, o->loop) : NULL;
+    task_init(&d->zone_task, o->loop, dns_open_zone_port);
+    timer_init(&d->zone_timer, &d->zone_task, 1);
+    if (d->zone && d->zone->port.family) {
+        d->servers[DNS_ZONE] = d->zone->nameserver;
+        dns_open_zone_port(&d->zone_task, 0);
+    }
     start_pulse(d);
     if (dns_server_set_nameservers(d, o->nameservers, o->nameserver_count, err) < 0) {
         dns_server_close(d);
@@ -536,7 +510,8 @@ void dns_server_close(struct dns_server *d)
     dns_end_datagrams(d);
     dns_end_connections(d);
     dns_search_free(d->search);
-    consul_lookups_free(d->options.consul.lookups);
+    if (d->zone)
+        d->zone->close(d->zone);
     dns_close_listeners(d);
     loop_reap(d->options.loop, &d->reap, free_server);
 }

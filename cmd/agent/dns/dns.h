@@ -18,7 +18,6 @@
  */
 #pragma once
 
-#include "cmd/modules/consul/agent/consul_names.h"
 #include "mesh/base/addr.h"
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
@@ -36,10 +35,12 @@
 
 struct arena;
 struct directory;
+struct dns_query;
 struct dns_resolv_conf;
 struct dns_server;
 struct dns_table;
 struct inherit;
+struct listings;
 struct loop;
 
 struct search_wait;
@@ -52,6 +53,19 @@ struct dns_targets {
     struct arena *arena; /* holds the items and their names */
     struct dns_target *items;
     size_t count;
+};
+
+/* A domain whose names a module answers, before those of the table. */
+struct dns_zone {
+    struct addr port;        /* a further address, which has no other names; family 0: none */
+    struct addr nameserver;  /* it gets what is not answered at `port`; family 0: none */
+    const char *port_remedy; /* for the note while `port` is in use */
+    /* For each query: write the answer and return its size. Return 0 for a name that is not the
+     * zone's, and while `w` waits. */
+    size_t (*answer)(struct dns_zone *z, const struct listings *all, bool is_at_port, struct str message,
+                     const struct dns_query *q, struct search_wait *w, uint8_t *out, size_t max);
+    void (*on_forwarded)(const struct dns_query *q); /* `nameserver` has had records for it */
+    void (*close)(struct dns_zone *z);               /* when the server closes; no query waits */
 };
 
 struct dns_options {
@@ -76,7 +90,9 @@ struct dns_options {
     enum dns_finding (*find_targets)(void *arg, struct str key, struct str port,
                                      struct search_wait *w, struct dns_targets *out);
     void *arg;
-    struct consul_zone consul;
+    /* Called once, at opening, with `loop`. It may be NULL, and so may its result. */
+    struct dns_zone *(*open_zone)(void *zone_arg, struct loop *loop);
+    void *zone_arg;
     struct inherit *inherited; /* sockets to listen at; others are bound. Read until the server is closed; may be NULL */
 };
 
@@ -98,7 +114,7 @@ bool dns_server_is_idle(const struct dns_server *d);
 void dns_server_apply(struct dns_server *d, struct dns_table *t); /* replaces the whole table */
 /* Services whose names the table leaves out; referenced, may be NULL. Without IPv6 they have no such addresses. */
 void dns_server_set_directory(struct dns_server *d, struct directory *services, bool has_ipv6);
-/* The instances behind Consul's names; referenced, NULL if they are not known. */
+/* The instances behind the zone's names; referenced, NULL if they are not known. */
 void dns_server_set_listings(struct dns_server *d, struct listings *all);
 /* resolv.conf changed: the nth nameserver is again at the nth port, which capture must then be
  * told. Queries under way end as they began. On failure everything stays as it was. */

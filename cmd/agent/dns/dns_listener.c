@@ -13,7 +13,7 @@
 #include "mesh/os/port_bind.h"
 #include "mesh/os/problems.h"
 
-#define CONSUL_AGAIN_MS 10
+#define ZONE_AGAIN_MS 10
 
 int dns_socket(uint8_t family, int type, uint32_t mark)
 {
@@ -109,7 +109,7 @@ static int open_listener(struct dns_server *d, size_t index, const struct addr *
 {
     struct dns_listener *l = d->listeners;
     char text[ADDR_TEXT_MAX];
-    int fd = index == DNS_CONSUL && d->consul_problem
+    int fd = index == DNS_ZONE && d->zone_problem
                  ? -1 /* the control thread has the list by now */
                  : inherit_take(d->options.inherited, is_udp ? SOCK_DGRAM : SOCK_STREAM, at);
 
@@ -123,7 +123,7 @@ static int open_listener(struct dns_server *d, size_t index, const struct addr *
         l++;
     *l = (struct dns_listener){.owner = d, .index = index, .is_udp = is_udp, .is_open = true};
     l->is_beside = !addr_is_loopback(at);
-    if (addr_is_link_local(at) && index != DNS_CONSUL) {
+    if (addr_is_link_local(at) && index != DNS_ZONE) {
         l->own = *at;
         l->own.port = 0;
     }
@@ -162,23 +162,21 @@ int dns_open_port(struct dns_server *d, size_t index, uint8_t must_family, struc
     return 0;
 }
 
-void dns_open_consul(struct task *t, unsigned notes)
+void dns_open_zone_port(struct task *t, unsigned notes)
 {
-    struct dns_server *d = CONTAINER(t, struct dns_server, consul_task);
-    const struct addr *at = &d->options.consul.port;
+    struct dns_server *d = CONTAINER(t, struct dns_server, zone_task);
+    const struct addr *at = &d->zone->port;
     struct err err;
 
     (void)notes;
-    if (open_listener(d, DNS_CONSUL, at, true, &err) == 0 &&
-        open_listener(d, DNS_CONSUL, at, false, &err) == 0) {
-        problem_clear(&d->consul_problem);
+    if (open_listener(d, DNS_ZONE, at, true, &err) == 0 &&
+        open_listener(d, DNS_ZONE, at, false, &err) == 0) {
+        problem_clear(&d->zone_problem);
         return;
     }
-    close_port(d, DNS_CONSUL, !addr_is_loopback(at));
-    problem_raise_note(&d->consul_problem,
-                       "%s; if Consul still needs that port, set consul_dns = off in agent.ini",
-                       err.text);
-    timer_in(&d->consul_timer, CONSUL_AGAIN_MS);
+    close_port(d, DNS_ZONE, !addr_is_loopback(at));
+    problem_raise_note(&d->zone_problem, "%s; %s", err.text, d->zone->port_remedy);
+    timer_in(&d->zone_timer, ZONE_AGAIN_MS);
 }
 
 /* Return this host's link-local address on an interface; family 0 if there is none yet. */

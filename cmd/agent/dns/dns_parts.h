@@ -18,9 +18,9 @@
 #define DNS_ANSWER_MAX 65000u /* bytes of a local answer; it fits a datagram */
 #define DNS_LISTENER_MAX                                                                           \
     (DNS_SERVERS_MAX * 6u +                                                                        \
-     2) /* two transports at ::1, 127.0.0.1, a link-local address, consul_dns */
-/* The index of the listeners at consul_dns, whose nameserver is consul_previous_dns. */
-#define DNS_CONSUL DNS_SERVERS_MAX
+     2) /* two transports at ::1, 127.0.0.1, a link-local address, the zone's port */
+/* The index of the listeners at the zone's port, and of its nameserver. */
+#define DNS_ZONE DNS_SERVERS_MAX
 
 enum {
     NOTE_READ = BIT(0), /* a listener, the nameserver of a UDP query, or a TCP client */
@@ -71,10 +71,11 @@ struct dns_server {
     struct dns_counters stats;
     struct task pulse_task;
     struct timer pulse;
-    int pulse_fds[2];        /* -1: no pulse is sent */
-    struct task consul_task; /* opens consul_dns */
-    struct timer consul_timer;
-    struct problem *consul_problem;
+    int pulse_fds[2];      /* -1: no pulse is sent */
+    struct dns_zone *zone; /* NULL: none */
+    struct task zone_task; /* opens its port */
+    struct timer zone_timer;
+    struct problem *zone_problem;
     struct reap reap;
     uint8_t *answer; /* DNS_ANSWER_MAX bytes, for one local answer at a time */
     uint8_t *room;   /* DNS_MESSAGE_MAX bytes, for one datagram at a time */
@@ -84,7 +85,7 @@ struct dns_server {
 
 static inline bool dns_has_index(const struct dns_server *d, size_t index)
 {
-    return index < d->server_count || index == DNS_CONSUL;
+    return index < d->server_count || index == DNS_ZONE;
 }
 
 /* Route a query to the nameserver `index`. A local answer goes to `out`, which has DNS_ANSWER_MAX
@@ -92,7 +93,7 @@ static inline bool dns_has_index(const struct dns_server *d, size_t index)
 enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool is_udp,
                     struct search_wait *w, uint8_t *out, size_t *n);
 /* Correct a nameserver's NXDOMAIN for a name that has addresses here. A client that cached it would
- * no longer ask for the addresses. An answer of consul_previous_dns is noted. */
+ * no longer ask for the addresses. The zone learns of its nameserver's answers. */
 void dns_correct(struct dns_server *d, size_t index, uint8_t *answer, size_t n);
 
 /* ---- dns_listener.c ---- */
@@ -108,8 +109,8 @@ bool dns_accepts_client(const struct dns_listener *l, const struct sockaddr_stor
 int dns_open_port(struct dns_server *d, size_t index, uint8_t must_family, struct err *err);
 /* Open the listeners at the second address, if the nameserver needs them. */
 int dns_open_beside(struct dns_server *d, size_t index, const struct addr *server, struct err *err);
-/* The task that opens consul_dns, and tries again while that is in use. */
-void dns_open_consul(struct task *t, unsigned notes);
+/* The task that opens the zone's port, and tries again while that is in use. */
+void dns_open_zone_port(struct task *t, unsigned notes);
 void dns_close_listeners(struct dns_server *d);
 
 /* ---- dns_udp.c, dns_tcp.c ---- */

@@ -296,7 +296,7 @@ static void set_listings(struct dns_server *d, void *listings)
 
 void names_follow_listings(struct names *n)
 {
-    if (n->agent->settings.consul_domain.n)
+    if (n->agent->settings.zone_domain.n)
         dns_thread_call(n->thread, set_listings, n->agent->listings);
 }
 
@@ -413,17 +413,15 @@ struct names *names_new(struct agent_state *a, struct err *err)
                             .on_lookup = on_name_resolved,
                             .prepare = a->capture ? prepare : NULL,
                             .find_targets = find_targets,
-                            .consul = {.domain = a->settings.consul_domain,
-                                       .datacenter = a->settings.consul_datacenter,
-                                       .previous = a->settings.consul_previous,
-                                       .merges = a->settings.consul_merge,
-                                       .port = a->settings.consul_dns,
-                                       .previous_port = a->settings.consul_previous_dns,
-                                       .resolv_conf = a->settings.resolv_conf},
                             .inherited = &a->inherited,
                             .arg = n};
     struct conf_call first = {.names = n, .conf = &n->conf};
 
+    EACH_MODULE (m, a, open_zone) {
+        o.open_zone = m->hooks->open_zone;
+        o.zone_arg = m->self;
+        break;
+    }
     n->agent = a;
     n->instances = instances_new(a);
     n->bypass = a->capture ? bypass_new(a, on_bypass_changed, n) : NULL;

@@ -121,7 +121,7 @@ static bool is_domain(const char *name)
     return name[0] && name[0] != '.' && name[strspn(name, allowed)] == 0;
 }
 
-int resolved_configure(const char *domain, struct str consul_domain, uint16_t dns_port,
+int resolved_configure(const char *domain, struct str zone_domain, uint16_t dns_port,
                        struct err *err)
 {
     static const char *const off[] = {"default-route", "llmnr", "mdns", "dnssec", "dnsovertls"};
@@ -143,7 +143,7 @@ int resolved_configure(const char *domain, struct str consul_domain, uint16_t dn
     }
     (void)snprintf(line, sizeof(line),
                    "resolvectl domain " LINK " " RESOLVED_DOMAIN " ~mesh ~%s%s%.*s", domain,
-                   consul_domain.n ? " ~" : "", STR_ARG(consul_domain));
+                   zone_domain.n ? " ~" : "", STR_ARG(zone_domain));
     if (rc || run_line(line, false))
         return err_set(err, ERR_IO,
                        "systemd-resolved does not take the mesh's domains for the link " LINK);
@@ -215,7 +215,7 @@ static void configure_for(const struct agent_settings *s)
 
     if (!s->standalone_dir && agent_member_read(s->state_dir, &m, &err))
         return; /* the agent reports it */
-    if (resolved_configure(m.domain ? m.domain : "cluster.local", s->consul_domain, s->dns_port,
+    if (resolved_configure(m.domain ? m.domain : "cluster.local", s->zone_domain, s->dns_port,
                            &err))
         log_warn(NOT_CONFIGURED, err.text);
     agent_member_done(&m);
@@ -277,7 +277,7 @@ int resolved_run(const struct args *args)
         return EXIT_DONE; /* this host does not use systemd-resolved */
     rc = read_as_agent(args, &s, &m, &err);
     if (rc == 0 && m.domain)
-        rc = resolved_configure(m.domain, s.consul_domain, s.dns_port, &err);
+        rc = resolved_configure(m.domain, s.zone_domain, s.dns_port, &err);
     agent_member_done(&m);
     agent_settings_done(&s);
     return rc ? command_failed(&err) : EXIT_DONE;

@@ -38,9 +38,9 @@ bool resolved_is_too_old(void);
 #define RESOLVED_TOO_OLD_REMEDY                                                                    \
     "in /etc/nsswitch.conf, replace resolve with dns in the line \"hosts:\""
 
-/* Configure the link with the mesh's domain, Consul's unless it is empty, and the agent's port.
+/* Configure the link with the mesh's domain, a module's unless it is empty, and the agent's port.
  * This is idempotent. */
-int resolved_configure(const char *domain, struct str consul_domain, uint16_t dns_port,
+int resolved_configure(const char *domain, struct str zone_domain, uint16_t dns_port,
                        struct err *err) MUST_USE;
 
 /* Do the same in a new process, for an agent that runs as root and needs it. A failure is logged.

@@ -9,7 +9,6 @@
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
-#include "cmd/modules/deploy/agent/deploys.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
@@ -524,7 +523,8 @@ int drains_end(struct drains *d, struct str service, int64_t wait_ms, struct err
         return err_set(
             err, ERR_MISSING,
             "this host is drained for a shutdown, which only a restart of the agent ends");
-    has_one |= deploys_accept(d->agent->deploys, service);
+    EACH_MODULE (m, d->agent, undrain)
+        has_one |= m->hooks->undrain(m->self, service);
     if (has_one)
         begin_return(d, name, returning ? returning->down : STR_NONE, wait_ms);
     for (struct drain *x = NULL; (x = next_in(d, x, IN_FORCE));) {

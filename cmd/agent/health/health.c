@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "cmd/agent/disk/state_file.h"
+#include "cmd/agent/health/check_adapter.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/probe.h"
 #include "cmd/agent/health/readiness.h"
@@ -10,8 +11,6 @@
 #include "cmd/agent/health/withdrawals.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
-#include "cmd/modules/deploy/agent/deploys.h"
-#include "cmd/modules/sites/agent/site_check.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/metric_text.h"
@@ -65,7 +64,7 @@ struct watched {
     struct health_run run;
     struct health_run answers; /* the same, where any answer counts as a success */
     struct role_run role;
-    struct site_check site;
+    struct adapted_check adapted;
     struct backlog backlog;
     int64_t probed_ms;             /* when the last probe began */
     int64_t passed_ms, failing_ms; /* of the last pass, and of the first failure after it */
@@ -94,6 +93,7 @@ struct health {
     struct agent_state *agent;
     const struct drains *drains;
     struct watched *first;
+    const struct check_adapter *adapter; /* NULL: probes are sent as written */
     struct probe_tools tools;
     struct sockdiag sockets;
     bool has_started; /* the services that were there at the start are followed */
@@ -178,7 +178,7 @@ static void save(const struct health *h)
                     w->state == INSTANCE_PRESUMED ? IN_USE : state_names[w->run.state]);
         json_int(&json, "since", w->since_ms);
         json_cstr(&json, "reason", reason_text(w));
-        json_str_if(&json, "site", str_from(w->site.passed));
+        json_str_if(&json, "site", str_from(w->adapted.passed));
         if (w->role.seen == ROLE_SEEN_HOLDER) {
             json_int(&json, "promotedAt", w->role.promoted_ms);
             json_uint(&json, "listeners", w->role.listeners);
@@ -253,7 +253,7 @@ static void restore(const struct health *h, struct watched *w)
         if (!str_int(node_text(was, "since"), 0, INT64_MAX, &w->since_ms))
             w->since_ms = loop_wall_ms(h->agent->loop);
         str_fit(w->reason, sizeof(w->reason), node_text(was, "reason"));
-        str_fit(w->site.passed, sizeof(w->site.passed), node_text(was, "site"));
+        str_fit(w->adapted.passed, sizeof(w->adapted.passed), node_text(was, "site"));
         if (str_int(node_text(was, "promotedAt"), 0, INT64_MAX, &w->role.promoted_ms)) {
             w->role.listeners = node_uint(was, "listeners");
             w->role.seen = ROLE_SEEN_HOLDER;
@@ -266,7 +266,7 @@ static void restore(const struct health *h, struct watched *w)
 
 /* ---- connections ---- */
 
-/* Return the service in the form that drains.h, site_check.h and withdrawals.h expect. */
+/* Return the service in the form that drains.h, check_adapter.h and withdrawals.h expect. */
 static struct local_service service_of(const struct watched *w)
 {
     return (struct local_service){.ns = w->ns,
@@ -283,7 +283,7 @@ static bool is_drained(const struct watched *w)
     const struct local_service s = service_of(w);
 
     return drains_has(w->health->drains, &s) ||
-           deploys_effect(w->health->agent->deploys, &s) >= DEPLOY_RESTARTS;
+           agent_effect_on(w->health->agent, &s) >= EFFECT_RESTARTS;
 }
 
 static bool is_standby(const struct watched *w)
@@ -488,7 +488,7 @@ static bool record_role(struct watched *w, bool has_passed, bool is_answered)
     is_now_standby =
         w->run.state == HEALTH_BAD &&
         (w->answers.state == HEALTH_STARTING ? is_standby(w) : w->answers.state == HEALTH_GOOD);
-    if (w->hides_restart && deploys_effect(w->health->agent->deploys, &s) >= DEPLOY_RESTARTS &&
+    if (w->hides_restart && agent_effect_on(w->health->agent, &s) >= EFFECT_RESTARTS &&
         w->role.seen == ROLE_SEEN_STANDBY)
         w->role.seen = ROLE_SEEN_NONE;
     if (is_current && has_passed && w->run.state == HEALTH_GOOD)
@@ -552,20 +552,21 @@ static void schedule_next(struct watched *w)
 static void on_probe_done(void *arg, const char *failure, const char *output)
 {
     struct watched *w = arg;
-    enum site_check_step step;
+    enum check_step step = CHECK_STEP_DONE;
     enum probe_reply reply;
 
     assert(w->probe && !w->timer.at_ms);
     reply = probe_reply(w->probe);
-    step = site_check_record(&w->site, probe_status(w->probe), &failure);
+    if (w->health->adapter)
+        step = w->health->adapter->on_result(&w->adapted, probe_status(w->probe), &failure);
     w->probe = NULL;
     w->has_timed_out =
         failure && loop_now_ms(w->health->agent->loop) - w->probed_ms >= w->check.timeout_ms;
-    if (step == SITE_CHECK_REPEAT) {
+    if (step == CHECK_STEP_REPEAT) {
         timer_in(&w->timer, 0);
         return;
     }
-    if (step == SITE_CHECK_RENAMED)
+    if (step == CHECK_STEP_RENAMED)
         save(w->health);
     if (failure)
         str_fit(w->output, sizeof(w->output), str_from(output));
@@ -586,11 +587,12 @@ static void run_watched(struct task *t, unsigned notes)
     assert(!w->probe);
     if (w->check.kind != CHECK_HEARTBEAT) {
         const struct local_service s = service_of(w);
+        const struct health_check *form = &w->check;
 
+        if (w->health->adapter)
+            form = w->health->adapter->adapt(&w->adapted, w->health->agent, &s, form);
         w->probed_ms = loop_now_ms(t->loop);
-        w->probe = probe_start(&w->health->tools,
-                               site_check_form(&w->site, w->health->agent, &s, &w->check),
-                               &w->backlog, on_probe_done, w);
+        w->probe = probe_start(&w->health->tools, form, &w->backlog, on_probe_done, w);
         return;
     }
     (void)snprintf(text, sizeof(text), "no heartbeat for %lld s",
@@ -690,6 +692,8 @@ static struct watched *watch_service(struct health *h, const struct local_servic
         w->selection = role_is_exclusive(&s->labels) ? SELECTS_EXCLUSIVE_ROLE : SELECTS_SHARED_ROLE;
     w->hides_restart = true; /* until the first result */
     w->is_container = container_port_of(&s->labels) != 0;
+    if (h->adapter)
+        w->adapted.own = arena_array(&w->arena, 1, h->adapter->bytes);
     copy_check(w, s->check, &s->app);
     w->text = describe(&w->check, &w->arena);
     w->since_ms = loop_wall_ms(h->agent->loop);
@@ -706,7 +710,7 @@ static void inherit_state(struct watched *w, const struct watched *old)
     w->was_holder = old->was_holder;
     w->role = old->role;
     w->reply = old->reply;
-    str_fit(w->site.passed, sizeof(w->site.passed), str_from(old->site.passed));
+    str_fit(w->adapted.passed, sizeof(w->adapted.passed), str_from(old->adapted.passed));
     w->since_ms = old->since_ms;
     w->failed_ms = old->failed_ms;
     w->good = old->good;
@@ -801,10 +805,10 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
     if (h && drains_has(h->drains, s) && instance_state_of(s->withdrawn) != INSTANCE_DEREGISTERED)
         return STR(WITHDRAWN_DRAINED);
     /* A deploy must not make a standby claim the role. */
-    if (h && deploys_effect(h->agent->deploys, s) == DEPLOY_HIDES_HEALTH &&
+    if (h && agent_effect_on(h->agent, s) == EFFECT_HIDES_HEALTH &&
         (!w || !has_role(w) || (w->was_holder && !is_standby(w))))
         return STR_NONE;
-    if (s->withdrawn.n) /* by the runtime of its container, or by Consul's API */
+    if (s->withdrawn.n) /* by the runtime of its container, or by another source */
         return s->withdrawn;
     if (!w || w->state == INSTANCE_SERVING || w->state == INSTANCE_PRESUMED || keeps_role(w))
         return STR_NONE;
@@ -875,7 +879,7 @@ void health_restart(struct health *h, const struct local_service *s)
     probe_cancel(w->probe);
     w->probe = NULL;
     w->run = w->answers = (struct health_run){0};
-    w->site.index = 0;
+    w->adapted.index = 0;
     if (w->hides_restart)
         w->role = (struct role_run){0};
     advance(w, INSTANCE_RESTARTS);
@@ -958,7 +962,7 @@ void health_json(const struct health *h, const struct local_service *s, bool wit
     json_cstr(json, "state", state_names[v.state]);
     json_time(json, "since", v.since_ms);
     json_str(json, "check", buf_str(&check));
-    json_str_if(json, "site", str_from(w->site.passed));
+    json_str_if(json, "site", str_from(w->adapted.passed));
     json_cstr(json, "reason", v.reason);
     json_flag(json, "standby", is_healthy_standby(w));
     if (w->failed_ms) {
@@ -980,7 +984,8 @@ void health_problems(const struct health *h, struct problems *p)
 
         if (is_drained(w) || instance_state_of(str_from(v.reason)) == INSTANCE_STOPPING)
             continue;
-        site_check_problems(&w->site, w->name, p);
+        if (h->adapter)
+            h->adapter->problems(&w->adapted, w->name, p);
         buf_init(&since, 64);
         time_format(&since, v.since_ms, false);
         if (keeps_role(w) && !*w->of_runtime.reason)
@@ -1076,13 +1081,14 @@ struct health *health_new(struct agent_state *a, struct drains *drains)
 
     h->agent = a;
     h->drains = drains;
+    EACH_MODULE (m, a, checks)
+        h->adapter = h->adapter ? h->adapter : m->hooks->checks;
     h->tools =
         (struct probe_tools){.loop = a->loop, .mark = a->settings.marks.own, .https = make_tls()};
     h->tools.resolver = resolver_new(a->loop, a->settings.resolv_conf, h->tools.mark);
     health_follow(h);
     h->has_started = true;
     a->readiness = readiness_new(a, h);
-    a->deploys = deploys_new(a, h, drains);
     a->withdrawals = withdrawals_new(a, h, drains);
     return h;
 }
@@ -1091,11 +1097,9 @@ void health_free(struct health *h)
 {
     if (!h)
         return;
-    deploys_free(h->agent->deploys);
     readiness_free(h->agent->readiness);
     withdrawals_free(h->agent->withdrawals);
     h->agent->withdrawals = NULL;
-    h->agent->deploys = NULL;
     h->agent->readiness = NULL;
     while (h->first) {
         struct watched *w = h->first;

@@ -10,8 +10,6 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/transition.h"
-#include "cmd/modules/deploy/agent/deploys.h"
-#include "cmd/modules/gossip/agent/neighbours.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/role_holder.h"
@@ -100,7 +98,7 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
             continue;
         default_caller_mark(l->agent->default_caller, &s, &labels);
         is_exclusive = health_offer(l->options.health, &s, &promotion);
-        s.is_deploying = deploys_effect(l->agent->deploys, &s) >= DEPLOY_SETS_ASIDE ||
+        s.is_deploying = agent_effect_on(l->agent, &s) >= EFFECT_SETS_ASIDE ||
                          drains_is_announced(l->options.drains, &s);
         s.is_member = serves && is_member(l, &l->agent->local.services[i]);
         if (s.withdrawn.n == 0 && ((s.is_tentative && !s.is_member) || lacks_rules(l, &s)))
@@ -162,7 +160,7 @@ static void send_hello(struct link *l)
     json_str_if(&w, "network", a->settings.network);
     json_uint(&w, "metricsPort",
               addr_is_loopback(&a->settings.metrics) ? 0 : a->settings.metrics.port);
-    json_flag(&w, "listings", a->settings.consul_api.family || a->settings.consul_domain.n);
+    json_flag(&w, "listings", a->settings.serves_listings);
     commit_write_state(l, &w);
     json_array(&w, "subscriptions");
     for (size_t i = 0; (e = map_each(&a->subscriptions, &i));)
@@ -201,23 +199,6 @@ void link_send_problems(struct link *l)
     link_send(l, &b);
 }
 
-static void tell_neighbours(struct link *l, bool is_first)
-{
-    struct buf b;
-
-    buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
-    if (neighbours_write_report(l->options.neighbours, is_first, &b))
-        link_send(l, &b);
-    else
-        buf_done(&b);
-}
-
-void link_send_neighbours(struct link *l)
-{
-    if (l && l->up)
-        tell_neighbours(l, false);
-}
-
 void announce_session(struct link *l)
 {
     timer_in(&l->report, 0);
@@ -231,7 +212,7 @@ void announce_session(struct link *l)
     mem_free(l->told_problems);
     l->told_problems = NULL;
     link_send_problems(l);
-    tell_neighbours(l, true);
+    agent_tell_modules(l->agent, MODULE_SESSION);
 }
 
 /* Whom STRICT would refuse (proxy/worker/plaintext.h). The first report is sent even if it is

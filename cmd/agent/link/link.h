@@ -15,10 +15,8 @@ struct link;
 /* The parts that a session reports on and passes messages to. They outlive the link. */
 struct link_options {
     struct certs *certs;
-    struct jwts *jwts;
     struct health *health;
     struct drains *drains;
-    struct neighbours *neighbours;
     const struct ssh_ports *ssh_ports; /* NULL: capture is off */
     /* Compile and apply a commit. On success the agent owns `r`; otherwise `f` has the reasons. */
     int (*commit)(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
@@ -42,8 +40,6 @@ bool link_owes_registration(const struct link *l);
 void link_report_soon(struct link *l);
 /* Send the problems of this host if they have changed. `l` may be NULL. */
 void link_send_problems(struct link *l);
-/* Send the hosts that gossip considers dead. `l` may be NULL. */
-void link_send_neighbours(struct link *l);
 /* Withdraw all services before a stop. Later commits are ignored, so that the state on disk stays
  * that of a host that serves. */
 void link_withdraw(struct link *l);

@@ -10,8 +10,6 @@
 #include "cmd/agent/link/session.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/reserve.h"
-#include "cmd/modules/gossip/agent/neighbours.h"
-#include "cmd/modules/workload/agent/jwts.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
@@ -225,9 +223,6 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
     case MESSAGE_EJECTIONS:
         take_revoked_hosts(l, msg);
         break;
-    case MESSAGE_GOSSIP:
-        neighbours_handle(l->options.neighbours, msg);
-        break;
     case MESSAGE_REQUESTS:
         answer_requests(l, msg);
         break;
@@ -237,9 +232,6 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         break;
     case MESSAGE_AUTHORITY:
         certs_follow(l->options.certs, msg);
-        break;
-    case MESSAGE_JWT_KEYS:
-        jwts_take_keys(l->options.jwts, msg);
         break;
     case MESSAGE_PONG:
         commit_on_pong(l, msg);
@@ -256,7 +248,9 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
     case MESSAGE_EJECTED:
         handle_ejected(l, msg);
         break;
-    default: /* a message of a later release */
+    default: /* for a module, or of a later release */
+        EACH_MODULE (m, l->agent, receive)
+            m->hooks->receive(m->self, &(struct message){type, msg});
         break;
     }
 }

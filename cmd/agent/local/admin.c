@@ -9,12 +9,10 @@
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/certs/file_certs.h"
 #include "cmd/agent/dns/names.h"
-#include "cmd/modules/consul/agent/consul.h"
-#include "cmd/modules/deploy/agent/deploys.h"
+#include "cmd/agent/health/audit_queue.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/last_instance.h"
-#include "cmd/modules/gossip/agent/neighbours.h"
 #include "cmd/agent/host/added.h"
 #include "cmd/agent/ports/container_guard.h"
 #include "cmd/agent/host/outbound.h"
@@ -31,12 +29,12 @@
 #include "cmd/agent/local/held_replies.h"
 #include "cmd/agent/local/host_problems.h"
 #include "cmd/agent/local/metrics_page.h"
+#include "cmd/agent/local/page.h"
 #include "cmd/agent/local/page_input.h"
 #include "cmd/agent/local/parts.h"
 #include "cmd/agent/local/processes.h"
 #include "cmd/agent/local/server_tunnel.h"
 #include "cmd/agent/local/supplied_certs.h"
-#include "cmd/modules/grpc/agent/xds.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/reserve.h"
@@ -66,8 +64,6 @@
 
 OPENAPI_SOURCE(admin_shapes, "cmd/agent/local/shapes.yaml");
 
-enum { FACE_SOCKET, FACE_ADMIN, FACE_METRICS, FACE_HEALTH, FACES };
-
 struct face {
     struct agent_parts *agent;
     unsigned bit;
@@ -94,8 +90,6 @@ static void page_health(struct agent_parts *a, struct serve_request *r)
     (void)a; /* answering at all is the proof */
     serve_answer(r, 200, "text/plain", STR("ok\n"));
 }
-
-#define ON(face) BIT(FACE_##face)
 
 static bool awaits_certificates(const struct agent_parts *a)
 {
@@ -174,16 +168,6 @@ static void write_certs(struct agent_parts *a, struct buf *b)
     json_end(&w);
 }
 
-static void page_xds(struct agent_parts *a, struct serve_request *r)
-{
-    struct buf b;
-
-    buf_init(&b, LIMIT_APPLY_BYTES);
-    xds_json(a->xds, &b);
-    answer_json(r, &b);
-    buf_done(&b);
-}
-
 static void write_refusals(const struct agent_state *s, struct json_writer *w)
 {
     const struct str accounts = transition_refusals(s->transition);
@@ -217,7 +201,8 @@ static void write_services(const struct agent_parts *a, bool with_check_output, 
         json_flag(w, "published", container_guard_is_forwarded(a->container_guard, s));
         dependents_write_sites(a->state, s, w);
         health_json(a->health, s, with_check_output, w);
-        consul_service_json(a->consul, s, with_check_output, w);
+        EACH_MODULE (m, a->state, describe_service)
+            m->hooks->describe_service(m->self, s, with_check_output, w);
         json_end(w);
     }
     json_end(w);
@@ -314,7 +299,10 @@ static void write_status(struct agent_parts *a, bool with_check_output, struct b
     json_time(&w, "certificateNotAfter", earliest_end_ms(a));
     outbound_json(a->outbound, &w, "captureOutbound");
     self_test_json(a->self_test, &w, "captureTest");
-    neighbours_json(a->neighbours, &w, "gossip");
+    for (size_t i = 0; i < s->module_count; i++) {
+        if (s->modules[i].hooks->status)
+            s->modules[i].hooks->status(s->modules[i].self, &w);
+    }
     ports_json(a->ports, &w, "blocked");
     write_services(a, with_check_output, &w);
     write_member_sample(s, &w);
@@ -363,32 +351,30 @@ static void write_log(struct agent_parts *a, struct buf *b)
     log_recent_write(b);
 }
 
-static void write_consul(struct agent_parts *a, struct buf *b)
+static bool write_report(const struct report_page *row, struct agent_parts *a, struct str name, struct buf *out)
 {
-    consul_write_page(a->consul, false, b);
-}
-
-static void write_consul_catalog(struct agent_parts *a, struct buf *b)
-{
-    consul_write_page(a->consul, true, b);
+    while (row && row->name && !str_eq(name, str_from(row->name)))
+        row++;
+    if (!row || !row->name)
+        return false;
+    row->write(a, out);
+    return true;
 }
 
 bool admin_write_page(struct agent_parts *a, struct str name, struct buf *out)
 {
-    static const struct {
-        const char *name;
-        void (*write)(struct agent_parts *a, struct buf *b);
-    } writers[] = {{"status", write_public_status}, {"config_dump", write_dump},  {"clusters", write_clusters},
-                   {"certs", write_certs},   {"failures", write_failures}, {"log", write_log},
-                   {"consul", write_consul}, {"consul_catalog", write_consul_catalog}};
+    static const struct report_page writers[] = {{"status", write_public_status}, {"config_dump", write_dump},  {"clusters", write_clusters},
+                   {"certs", write_certs},   {"failures", write_failures}, {"log", write_log}, {0}};
+    bool is_written = write_report(writers, a, name, out);
 
-    for (size_t i = 0; i < COUNT(writers); i++) {
-        if (str_eq(name, str_from(writers[i].name))) {
-            writers[i].write(a, out);
-            return true;
-        }
-    }
-    return false;
+    for (size_t i = 0; !is_written && agent_modules[i]; i++)
+        is_written = write_report(agent_modules[i]->reports, a, name, out);
+    return is_written;
+}
+
+void admin_hold_reply(struct admin *x, struct serve_request *r, int64_t wait_ms, held_reply_fn *reply)
+{
+    held_replies_add(x->held, r, wait_ms, reply);
 }
 
 /* A page that the server can also ask for. */
@@ -704,56 +690,6 @@ static void post_drain_preview(struct agent_parts *a, struct serve_request *r, c
     drain_preview_reply(a, r, q->service, true);
 }
 
-/* With `wait`, the status says whether the pipeline may go on. */
-static unsigned status_of_deploy(enum deploy_answer answer)
-{
-    return answer == DEPLOY_ANSWER_GO ? 200 : answer == DEPLOY_ANSWER_STOP ? 409 : 504;
-}
-
-static void refuse_deploy(struct serve_request *r, const struct err *err)
-{
-    serve_answer(r, err->code == ERR_MISSING ? 404 : err->code == ERR_CONFLICT ? 409 : 400, "text/plain", str_from(err->text));
-}
-
-/* A request is repeated while its response waits, which also shows that its client is there. */
-static bool reply_to_deploy(struct agent_parts *a, struct serve_request *r, bool is_last)
-{
-    enum deploy_answer answer = DEPLOY_ANSWER_STOP;
-    struct node *request;
-    struct arena arena;
-    struct err err;
-    struct buf b;
-    bool is_waiting;
-
-    arena_init(&arena);
-    buf_init(&b, LIMIT_API_BODY_BYTES);
-    is_waiting = query_text(r, STR("wait"), &arena).n > 0;
-    if (json_read(arena_str(&arena, r->body), &arena, &request, &err) ||
-        deploys_handle(a->state->deploys, request, &(struct audit_user){r->uid, r->pid, node_text(request, "sudoUser")}, is_waiting, &b, &answer, &err)) {
-        refuse_deploy(r, &err);
-    } else if (is_last || answer != DEPLOY_ANSWER_WAIT) {
-        buf_addc(&b, '\n');
-        serve_answer(r, is_waiting ? status_of_deploy(answer) : 200, "application/json", buf_str(&b));
-    }
-    buf_done(&b);
-    arena_done(&arena);
-    return is_last || answer != DEPLOY_ANSWER_WAIT;
-}
-
-static void post_deploy(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
-{
-    struct node *request;
-    struct arena arena;
-    struct err err;
-
-    arena_init(&arena);
-    if (q->wait_ms >= 0 && (json_read(r->body, &arena, &request, &err) || deploys_check_waiting(a->state->deploys, request, &err)))
-        refuse_deploy(r, &err);
-    else
-        held_replies_add(a->admin->held, r, MAX(q->wait_ms, 0), reply_to_deploy);
-    arena_done(&arena);
-}
-
 static void post_undrain(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
     struct err err;
@@ -810,16 +746,6 @@ static void page_openapi(struct agent_parts *a, struct serve_request *r)
 
 static void page_index(struct agent_parts *a, struct serve_request *r);
 
-struct page {
-    const char *path;
-    unsigned faces;
-    void (*read)(struct agent_parts *a, struct serve_request *r); /* NULL: it needs POST */
-    const char *what;
-    /* For a POST that fits `input`. NULL: the page changes nothing, and `read` answers a POST too. */
-    void (*change)(struct agent_parts *a, struct serve_request *r, const struct page_query *q);
-    const struct page_input *input;
-};
-
 static const struct page pages[] = {
     {"/", ON(SOCKET) | ON(ADMIN), page_index,
      .what = "The list of pages."},
@@ -850,8 +776,6 @@ static const struct page pages[] = {
      .what = "Recent requests. POST takes a query as /v1/requests of the server does."},
     {"/certs", ON(SOCKET) | ON(ADMIN), page_report,
      .what = "Certificates by fingerprint; under supplied, those of gateways and DestinationRules."},
-    {"/xds", ON(SOCKET) | ON(ADMIN), page_xds,
-     .what = "The services that gRPC programs resolve by xDS, and whether they connect directly."},
     {"/log", ON(SOCKET), page_report,
      .what = "The end of the log, without the level debug."},
     {"/logging", ON(SOCKET) | ON(ADMIN), page_logging, .change = post_logging, .input = &page_takes_level,
@@ -877,8 +801,6 @@ static const struct page pages[] = {
     {"/drain/preview", ON(SOCKET), page_drain_preview, .change = post_drain_preview, .input = &page_takes_preview,
      .what = "?service=NAME lists what this drain would leave without an instance, and who would bypass it. POST "
      "also makes the instances a last resort for 2 s, so that a drain on another host does not count on them."},
-    {"/deploy", ON(SOCKET), .change = post_deploy, .input = &page_takes_deploy,
-     .what = "POST begins, follows or ends a [deploy](http-api.md#deploys)."},
     {"/heartbeat", ON(SOCKET), .change = post_heartbeat, .input = &page_takes_heartbeat,
      .what = "POST ?service=NAME reports a service as healthy, or with &failure=TEXT as unhealthy."},
     {"/stop", ON(SOCKET), .change = post_stop, .input = &page_takes_nothing,
@@ -894,29 +816,38 @@ static const struct page pages[] = {
      .what = "POST performs weft agent confirm."},
 };
 
+/* Return the pages of the core, then those of the modules, and then NULL. */
+static const struct page *page_at(size_t i)
+{
+    return i < COUNT(pages) ? &pages[i] : page_of_modules(i - COUNT(pages));
+}
+
 static void page_index(struct agent_parts *a, struct serve_request *r)
 {
+    const struct page *page;
     struct buf b;
 
     (void)a;
     buf_init(&b, 8192);
-    for (size_t i = 0; i < COUNT(pages); i++)
-        buf_printf(&b, "%-20s %s\n", pages[i].path, pages[i].what);
+    for (size_t i = 0; (page = page_at(i)); i++)
+        buf_printf(&b, "%-20s %s\n", page->path, page->what);
     serve_answer(r, 200, "text/plain", buf_str(&b));
     buf_done(&b);
 }
 
 void admin_reference(struct buf *out)
 {
+    const struct page *page;
+
     buf_adds(out, "\n## Agent\n\nAll pages are on `/run/weft/agent.sock`, and some also at "
                   "addresses of [agent.ini](settings.md#agentini).\n\n"
                   "| Page | Also at | Description |\n|---|---|---|\n");
-    for (size_t i = 0; i < COUNT(pages); i++) {
-        unsigned faces = pages[i].faces;
+    for (size_t i = 0; (page = page_at(i)); i++) {
+        unsigned faces = page->faces;
 
-        buf_printf(out, "| `%s` | %s%s%s | %s |\n", pages[i].path, faces & ON(ADMIN) ? "admin" : "",
+        buf_printf(out, "| `%s` | %s%s%s | %s |\n", page->path, faces & ON(ADMIN) ? "admin" : "",
                    faces & ON(METRICS) ? ", metrics" : "", faces & ON(HEALTH) ? ", health" : "",
-                   pages[i].what);
+                   page->what);
     }
 }
 
@@ -937,20 +868,21 @@ static void write_input(struct openapi *o, const struct node *entry, const struc
 void admin_write_openapi(struct buf *out)
 {
     static const char *const methods[] = {"GET", "POST"};
+    const struct page *page;
     struct openapi o;
 
     openapi_begin(&o, admin_shapes, out);
-    for (size_t i = 0; i < COUNT(pages); i++) {
-        json_object(&o.writer, pages[i].path);
+    for (size_t i = 0; (page = page_at(i)); i++) {
+        json_object(&o.writer, page->path);
         for (size_t k = 0; k < COUNT(methods); k++) {
-            const struct node *entry = openapi_find(&o, methods[k], pages[i].path);
+            const struct node *entry = openapi_find(&o, methods[k], page->path);
 
             if (!entry)
                 continue;
-            openapi_begin_operation(&o, methods[k], pages[i].path, node_text(entry, "summary"),
-                                    pages[i].what);
-            json_flag(&o.writer, "x-weft-socket-only", pages[i].faces == ON(SOCKET));
-            write_input(&o, entry, k > 0 && pages[i].input ? pages[i].input : &page_takes_nothing);
+            openapi_begin_operation(&o, methods[k], page->path, node_text(entry, "summary"),
+                                    page->what);
+            json_flag(&o.writer, "x-weft-socket-only", page->faces == ON(SOCKET));
+            write_input(&o, entry, k > 0 && page->input ? page->input : &page_takes_nothing);
             openapi_end_operation(&o, entry);
         }
         json_end(&o.writer);
@@ -990,6 +922,7 @@ static void serve_page(const struct page *page, struct agent_parts *a, struct se
 static void handle(struct serve_request *r)
 {
     struct face *f = r->owner;
+    const struct page *page;
 
     r->api = "agent";
     if (f->bit != ON(HEALTH) && !host_is_allowed(f->agent, r)) {
@@ -998,15 +931,15 @@ static void handle(struct serve_request *r)
                          "website can read it through a name of its own\n"));
         return;
     }
-    for (size_t i = 0; i < COUNT(pages); i++) {
-        if (!(pages[i].faces & f->bit) || !str_eq(r->path, str_from(pages[i].path)))
+    for (size_t i = 0; (page = page_at(i)); i++) {
+        if (!(page->faces & f->bit) || !str_eq(r->path, str_from(page->path)))
             continue;
         if (!str_eq(r->method, STR("GET")) && !str_eq(r->method, STR("HEAD")) &&
             !str_eq(r->method, STR("POST"))) {
             serve_answer(r, 405, "text/plain", STR("only GET\n"));
             return;
         }
-        serve_page(&pages[i], f->agent, r);
+        serve_page(page, f->agent, r);
         return;
     }
     serve_answer(r, 404, "text/plain", STR("no such page; / lists them\n"));

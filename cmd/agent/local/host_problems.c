@@ -2,6 +2,7 @@
 
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/config/services.h"
+#include "cmd/agent/containers/runtimes.h"
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/firewall/firewall_gate.h"
@@ -25,11 +26,6 @@
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
-#include "cmd/modules/consul/agent/consul.h"
-#include "cmd/modules/deploy/agent/deploys.h"
-#include "cmd/modules/docker/agent/container_services.h"
-#include "cmd/modules/gossip/agent/neighbours.h"
-#include "mesh/catalog/listing.h"
 #include "mesh/format/findings.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/port_holder.h"
@@ -104,19 +100,6 @@ static void check_callers(const struct agent_parts *a, struct problems *p)
     }
 }
 
-/* Consul has one catalog, so its clients expect all instances of a name. */
-static void note_shared_name(const struct agent_parts *a, struct problems *p)
-{
-    const struct listings *all = a->state->listings;
-
-    if (all && all->shared_name.n)
-        problems_note(p,
-                      "%.*s has instances in several namespaces, and Consul's clients get those of "
-                      "one at most: if it is one service, register it everywhere with the same "
-                      "meta key weft_namespace",
-                      STR_ARG(all->shared_name));
-}
-
 static void check_resolved(const struct agent_parts *a, struct problems *p)
 {
     if (a->state->capture && a->state->settings.dns && resolved_is_too_old())
@@ -180,7 +163,7 @@ static void note_foreign_addresses(const struct agent_parts *a, struct problems 
 
         if (x->is_gateway || !x->app.family || addr_is_loopback(&x->app) ||
             addr_same_ip(&x->app, &s->self.address) || x->calls.container_count > 0 ||
-            container_services_find(a->container_services, x) || local_address_exists(&x->app))
+            runtimes_find(a->state->runtimes, x) || local_address_exists(&x->app))
             continue;
         problems_add(p, PROBLEM_NOTE_SETTINGS,
                      "this host does not have the address %s, to which it passes the calls of "
@@ -388,10 +371,9 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     check_membership(a, p);
     check_server(a, p);
     groups_problems(a->groups, p);
-    container_services_problems(a->container_services, p);
+    EACH_MODULE (m, a->state, problems)
+        m->hooks->problems(m->self, p);
     container_guard_problems(a->container_guard, p);
-    consul_problems(a->consul, a->drains, p);
-    note_shared_name(a, p);
     firewall_gate_problems(a->firewall_gate, p);
     if (tls_lowest_version() == 13)
         problems_note(p, "openssl.cnf requires TLS 1.3; callers that lack its groups fail, or call "
@@ -402,9 +384,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     retained_ports_problems(a->retained_ports, p);
     health_problems(a->health, p);
     drains_problems(a->drains, p);
-    deploys_problems(a->state->deploys, p);
     default_caller_problems(a->state->default_caller, p);
-    neighbours_problems(a->neighbours, p);
     check_addresses(a, p);
     moves_problems(a->state->moves, p);
     check_endpoints(a, p);

@@ -15,7 +15,6 @@
 #include "cmd/agent/local/parts.h"
 #include "cmd/agent/local/supplied_certs.h"
 #include "cmd/agent/state/uplink.h"
-#include "cmd/modules/gossip/agent/neighbours.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/list.h"
 #include "mesh/base/mem.h"
@@ -182,7 +181,8 @@ static void print_agent(struct agent_parts *a, struct buf *out)
     print_conntrack(a, out);
     print_problems(a, out);
     health_metrics(a->health, out);
-    neighbours_metrics(a->neighbours, out);
+    EACH_MODULE (m, a->state, metrics)
+        m->hooks->metrics(m->self, out);
 }
 
 /* ---- formats ---- */

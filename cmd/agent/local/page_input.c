@@ -3,6 +3,7 @@
 #include <ctype.h>
 
 #include "cmd/agent/config/services.h"
+#include "cmd/agent/local/page.h"
 #include "mesh/document/settings.h"
 #include "mesh/format/node.h"
 #include "proxy/rpc/response_warning.h"
@@ -47,24 +48,6 @@ const struct page_input page_takes_shutdown = {.query = ROWS(DEADLINE, REASON),
                                                .strict_without = "service"};
 const struct page_input page_takes_preview = {.query = ROWS(SERVICE_OR_HOST)};
 
-/* A pipeline that waits reads only the status, so a warning would not stop it. */
-const struct page_input page_takes_deploy = {
-    .query = ROWS({"wait", REQUEST_DURATION, AT(wait_ms),
-                   .about = "How long to wait until the caller may go on."}),
-    .body = ROWS(
-        {"id", REQUEST_TEXT, .is_required = true,
-         .about = "Chosen by the caller, and the same in all requests of a deploy."},
-        {"service", REQUEST_TEXT, .selects_instances = true,
-         .about = "Required in the first request."},
-        {.name = "maxUnavailable", .type = REQUEST_NUMBER},
-        {.name = "deadlineMs", .type = REQUEST_NUMBER},
-        {.name = "timeoutMs", .type = REQUEST_NUMBER}, {.name = "watchMs", .type = REQUEST_NUMBER},
-        {.name = "leaseMs", .type = REQUEST_NUMBER}, {.name = "sudoUser", .type = REQUEST_TEXT},
-        {.name = "force", .type = REQUEST_BOOL},
-        {"commandEnded", REQUEST_BOOL, .about = "The new version has been started."},
-        {"commandFailure", REQUEST_TEXT, .about = "Why it could not be started."}),
-    .strict_with = "wait"};
-
 const struct page_input page_takes_heartbeat = {
     .query = ROWS({"service", REQUEST_TEXT, AT(service), .is_required = true},
                   {"failure", REQUEST_TEXT, AT(failure), .about = "Why it is unhealthy.",
@@ -73,9 +56,9 @@ const struct page_input page_takes_heartbeat = {
 const struct page_input page_takes_port = {
     .query = ROWS({"port", REQUEST_COUNT, AT(port), .is_required = true, .max = UINT16_MAX})};
 
-static const struct page_input *const inputs[] = {
-    &page_takes_level,  &page_takes_generation, &page_takes_service, &page_takes_undrain,
-    &page_takes_deploy, &page_takes_heartbeat,  &page_takes_port};
+static const struct page_input *const inputs[] = {&page_takes_level,     &page_takes_generation,
+                                                  &page_takes_service,   &page_takes_undrain,
+                                                  &page_takes_heartbeat, &page_takes_port};
 
 /* Those of the pages that only read, and those by which the server's routes limit a change. */
 #define OTHER_NAMES                                                                                \
@@ -159,21 +142,30 @@ static bool resembles_service_key(struct str name)
     return false;
 }
 
+static bool resembles_input(struct str name, const struct page_input *input, bool is_own)
+{
+    return input &&
+           (resembles_row(name, input->query, is_own) || resembles_row(name, input->body, is_own));
+}
+
 static bool has_meaning(const struct page_input *own, struct str name)
 {
     struct str others = STR(OTHER_NAMES), other;
+    const struct page *page;
 
     for (size_t i = 0; i < COUNT(inputs); i++) {
-        if (resembles_row(name, inputs[i]->query, false) ||
-            resembles_row(name, inputs[i]->body, false))
+        if (resembles_input(name, inputs[i], false))
+            return true;
+    }
+    for (size_t i = 0; (page = page_of_modules(i)); i++) {
+        if (resembles_input(name, page->input, false))
             return true;
     }
     while (str_next(&others, ' ', &other)) {
         if (resembles(name, other, false))
             return true;
     }
-    return resembles_row(name, own->query, true) || resembles_row(name, own->body, true) ||
-           resembles(name, STR("dryRun"), true) ||
+    return resembles_input(name, own, true) || resembles(name, STR("dryRun"), true) ||
            (own->takes_service_keys && resembles_service_key(name));
 }
 

@@ -26,7 +26,7 @@ struct page_input {
 
 extern const struct page_input page_takes_nothing, page_takes_level, page_takes_generation,
     page_takes_service, page_takes_drain, page_takes_undrain, page_takes_shutdown,
-    page_takes_preview, page_takes_deploy, page_takes_heartbeat, page_takes_port;
+    page_takes_preview, page_takes_heartbeat, page_takes_port;
 
 /* Fill in `out` with texts in `a`, and have the response carry the warnings. Returns false after
  * refusing the request. */

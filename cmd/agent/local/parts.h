@@ -1,4 +1,4 @@
-/* The parts of an agent that its pages and metrics report on.
+/* The parts of an agent that its pages and metrics report on, and that modules use.
  *
  * Ownership: struct agent contains this struct, and creates and frees the parts.
  */
@@ -14,11 +14,12 @@ struct agent_parts {
     struct ports *ports;
     struct groups *groups;
     struct tls_files *tls_files;
-    struct site_backends *site_backends;
+    const struct app_ports *app_ports;
     const struct handover *handover;
     const struct backstop *backstop; /* NULL: capture is off */
     struct saved_rules *saved_rules;
     struct host_setup *host_setup;
+    struct containers *containers;           /* NULL: capture is off */
     struct vrfs *vrfs;                       /* NULL: capture is off */
     struct outbound *outbound;               /* NULL: capture is off */
     struct self_test *self_test;             /* NULL: capture is off */
@@ -36,13 +37,7 @@ struct agent_parts {
 
     /* These are also NULL in a standalone agent. */
     struct certs *certs;
-    struct consul *consul; /* also NULL while consul_api is off */
-    struct container_services *container_services;
-    struct jwts *jwts;
     struct link *link;
-    struct neighbours *neighbours;
-    struct workload_api *workload_api;
-    struct xds *xds;
 
     /* Of agent_loop.c. */
     void (*settle)(struct agent *a, uint64_t generation);

@@ -7,7 +7,7 @@
 
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/containers/published_ports.h"
-#include "cmd/modules/docker/agent/container_services.h"
+#include "cmd/agent/containers/runtimes.h"
 #include "proxy/worker/aliases.h"
 
 /* How long another program must listen at a closed port before that opens. A runtime listens at a

@@ -13,7 +13,6 @@
 #include "cmd/agent/ports/container_ports.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/state/state.h"
-#include "cmd/modules/docker/agent/container_services.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/local_address.h"
@@ -27,7 +26,6 @@
 struct container_guard {
     struct agent_state *agent;
     const struct containers *networks;
-    struct container_services *labelled;
     struct container_ports *ports;
     struct published_ports published;
     struct capture_container *guarded;
@@ -64,14 +62,16 @@ static void consult_runtimes(const struct container_guard *g)
     const struct agent_state *a = g->agent;
     unsigned accesses = 0;
 
+    if (!a->runtimes)
+        return;
     for (size_t i = 0; i < a->local.service_count; i++) {
         if (!a->local.services[i].is_gateway && a->local.services[i].app.port)
             accesses |= BIT(inbound_access_of(a, &a->local.services[i]));
     }
     if (accesses & BIT(CAPTURE_CLOSED))
-        container_services_consult(g->labelled, containers_have_runtime(g->networks));
+        a->runtimes->consult(a->runtimes, containers_have_runtime(g->networks));
     else if (a->snapshot && !(accesses & BIT(CAPTURE_HELD)))
-        container_services_consult(g->labelled, false);
+        a->runtimes->consult(a->runtimes, false);
 }
 
 bool container_guard_refresh(struct container_guard *g)
@@ -82,8 +82,9 @@ bool container_guard_refresh(struct container_guard *g)
         return false;
     has_changed = published_ports_refresh(&g->published, g->agent, g->networks);
     consult_runtimes(g);
-    container_services_review(g->labelled, containers_have_runtime(g->networks),
-                              containers_links(g->networks));
+    if (g->agent->runtimes)
+        g->agent->runtimes->review(g->agent->runtimes, containers_have_runtime(g->networks),
+                                   containers_links(g->networks));
     return container_ports_refresh(g->ports) || has_changed;
 }
 
@@ -127,7 +128,7 @@ static void add(struct container_guard *g, const struct capture_container *guard
 static struct container_place find_place(const struct container_guard *g,
                                          const struct local_service *s)
 {
-    return container_decide_place(container_services_place(g->labelled, s), s->port, &g->published);
+    return container_decide_place(runtimes_place(g->agent->runtimes, s), s->port, &g->published);
 }
 
 bool container_guard_is_forwarded(const struct container_guard *g, const struct local_service *s)
@@ -176,7 +177,7 @@ static bool may_be_relayed(const struct container_guard *g, struct container_pla
             (b->reach == CONTAINER_AT_ONE || container_port_has_other_use(g->agent, b->host_port)))
             return true;
     }
-    return x && !container_services_are_known(g->labelled);
+    return x && !runtimes_are_known(g->agent->runtimes);
 }
 
 /* Can the proxy pass a captured call on to this service? */
@@ -238,7 +239,7 @@ static void add_application(struct container_guard *g, const struct container_fa
 static void guard_service(struct container_guard *g, const struct local_service *s)
 {
     const struct container_facts f = {.service = s,
-                                      .place = container_services_place(g->labelled, s),
+                                      .place = runtimes_place(g->agent->runtimes, s),
                                       .access = inbound_access_of(g->agent, s),
                                       .is_direct = containers_has_address(g->networks, &s->app)};
     const struct container_place place = find_place(g, s);
@@ -273,7 +274,7 @@ static void close_refused(struct container_guard *g, const struct container *x)
     const struct alias refused = {.host = ALIAS_REFUSED, .containers = ALIAS_REFUSED};
     struct capture_container guards[CONTAINER_GUARDS_MAX];
     uint16_t ports[MISLABELLED_PORTS_MAX];
-    const size_t port_count = container_services_closed_ports(g->labelled, x, ports);
+    const size_t port_count = g->agent->runtimes->closed_ports(g->agent->runtimes, x, ports);
 
     for (size_t i = 0; i < port_count; i++) {
         const struct container_facts f =
@@ -293,15 +294,14 @@ void container_guard_plan(struct container_guard *g, struct capture_plan *p)
     alias_list_clear(&g->aliases);
     for (size_t i = 0; agent_service_at(g->agent, i); i++)
         guard_service(g, agent_service_at(g->agent, i));
-    for (size_t i = 0; g->labelled && i < container_services_list(g->labelled)->count; i++)
-        close_refused(g, &container_services_list(g->labelled)->items[i]);
+    for (size_t i = 0; i < runtimes_list(g->agent->runtimes)->count; i++)
+        close_refused(g, &runtimes_list(g->agent->runtimes)->items[i]);
     p->expects_containers = g->agent->settings.container_services.n > 0;
     p->guarded = g->guarded;
     p->guarded_count = g->guarded_count;
     alias_list_plan(&g->aliases, p);
     proxy_aliases(g->agent->proxy)->takes_own_ports =
-        g->agent->settings.containers &&
-        (g->agent->settings.consul_api.family || g->agent->settings.consul_domain.n);
+        g->agent->settings.containers && g->agent->settings.serves_listings;
     aliases_set(proxy_aliases(g->agent->proxy), g->aliases.items, g->aliases.count, p->local,
                 p->local_count);
 }
@@ -319,7 +319,7 @@ size_t container_guard_list_ports(const struct container_guard *g, struct gate_p
 
     for (size_t i = 0; g && agent_service_at(g->agent, i) && n < LIMIT_SERVICES_PER_HOST; i++) {
         const struct local_service *s = agent_service_at(g->agent, i);
-        const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
+        const struct container *x = s->port ? runtimes_find(g->agent->runtimes, s) : NULL;
 
         if (x) {
             ports[n] = (struct gate_port){s->port, 0, true, s->app};
@@ -358,7 +358,7 @@ static unsigned find_ways(const struct container_guard *g, const struct local_se
 {
     unsigned ways = 0;
 
-    if (s->port && container_services_find(g->labelled, s))
+    if (s->port && runtimes_find(g->agent->runtimes, s))
         return CALLS_LABELLED;
     if (!uses_iptables(g))
         return 0;
@@ -481,7 +481,7 @@ static void check_networks(const struct container_guard *g, const struct local_s
     if (!x)
         return;
     is_guarded = inbound_access_of(g->agent, s) != CAPTURE_OPEN;
-    is_labelled = container_services_find(g->labelled, s);
+    is_labelled = runtimes_find(g->agent->runtimes, s);
     if (is_labelled && x->is_internal) {
         problems_note(p,
                       "other hosts cannot call container %.*s, because all its networks are "
@@ -511,7 +511,8 @@ static void check_networks(const struct container_guard *g, const struct local_s
 static bool note_unlisted(const struct container_guard *g, const struct local_service *s,
                           struct problems *p)
 {
-    struct str why = g->labelled ? container_services_why_unlisted(g->labelled) : STR_NONE;
+    struct str why =
+        g->agent->runtimes ? g->agent->runtimes->why_unlisted(g->agent->runtimes) : STR_NONE;
 
     /* Nomad's bridge mode has no runtime, and one address. */
     if (why.n == 0 || s->consul.n > 0 || containers_are_starting(g->networks) ||
@@ -549,14 +550,14 @@ static bool are_apart(const struct container_guard *g, const struct container *x
 static bool note_other_networks(const struct container_guard *g, const struct local_service *s,
                                 struct problems *p)
 {
-    const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
+    const struct container *x = s->port ? runtimes_find(g->agent->runtimes, s) : NULL;
     const struct agent_state *a = g->agent;
     const struct container_list *all;
 
     if (!x || x->is_internal || !a->settings.containers || !a->snapshot ||
         !snapshot_admits_all_members(a->snapshot, s->port))
         return false;
-    all = container_services_list(g->labelled);
+    all = runtimes_list(g->agent->runtimes);
     for (const struct container *y = all->items; y < all->items + all->count; y++) {
         if (!are_apart(g, x, y))
             continue;
@@ -592,7 +593,7 @@ static const char *why_neighbours_are_refused(const struct container_guard *g)
 static const struct container *find_refused_neighbour(const struct container_guard *g,
                                                       const struct container *x)
 {
-    const struct container_list *all = container_services_list(g->labelled);
+    const struct container_list *all = runtimes_list(g->agent->runtimes);
 
     for (const struct capture_container *c = g->guarded; c < g->guarded + g->guarded_count; c++) {
         if (c->takes_containers || c->at.port == CAPTURE_SSH_PORT ||
@@ -705,17 +706,15 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
 
 struct container_guard *container_guard_new(struct agent_state *a,
                                             const struct containers *networks,
-                                            struct container_services *labelled,
                                             const struct firewall_facts *facts)
 {
     struct container_guard *g = MEM_NEW(struct container_guard);
 
     g->agent = a;
     g->networks = networks;
-    g->labelled = labelled;
     g->facts = facts;
     (void)container_guard_refresh(g); /* the first plan comes later */
-    g->ports = container_ports_new(a, labelled);
+    g->ports = container_ports_new(a);
     return g;
 }
 

@@ -4,7 +4,7 @@
  * Flow:      a service is in a container if a label has made it, if its `address` is in a network
  *            of containers, or if a runtime or a NAT rule (published_ports.h) publishes its port
  *            to one. The runtimes are asked while a service is guarded.
- * Ownership: the agent owns it. It borrows `networks` and `labelled`, which may be NULL.
+ * Ownership: the agent owns it. It borrows `networks`.
  * Threads:   the control thread; calls wait for netlink requests.
  */
 #pragma once
@@ -13,7 +13,6 @@
 
 struct agent_state;
 struct container_guard;
-struct container_services;
 struct containers;
 struct firewall_facts;
 struct gate_port;
@@ -23,7 +22,6 @@ struct published_ports;
 
 struct container_guard *container_guard_new(struct agent_state *a,
                                             const struct containers *networks,
-                                            struct container_services *labelled,
                                             const struct firewall_facts *facts);
 
 /* The others accept NULL, which stands for an agent without capture. */

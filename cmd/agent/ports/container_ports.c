@@ -21,7 +21,6 @@ struct closed_port {
 
 struct container_ports {
     struct agent_state *agent;
-    const struct container_services *labelled;
     struct closed_port items[LIMIT_SERVICES_PER_HOST];
     size_t count;
     struct problem *note;
@@ -98,14 +97,13 @@ static void save(const struct container_ports *p)
 static struct service_list list_services(const struct container_ports *p)
 {
     const struct local_set *local = &p->agent->local;
-    const struct container_list *all = container_services_list(p->labelled);
+    const struct container_list *all = runtimes_list(p->agent->runtimes);
     struct service_list l = {0};
     size_t room = 0;
 
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
-        struct container_facts f = {.service = s,
-                                    .place = container_services_place(p->labelled, s)};
+        struct container_facts f = {.service = s, .place = runtimes_place(p->agent->runtimes, s)};
 
         if (!f.place.container)
             continue;
@@ -114,7 +112,8 @@ static struct service_list list_services(const struct container_ports *p)
     }
     for (size_t i = 0; i < all->count; i++) {
         uint16_t ports[MISLABELLED_PORTS_MAX];
-        const size_t count = container_services_closed_ports(p->labelled, &all->items[i], ports);
+        const size_t count =
+            p->agent->runtimes->closed_ports(p->agent->runtimes, &all->items[i], ports);
 
         for (size_t k = 0; k < count; k++) {
             const struct container_place place = {&all->items[i], ports[k], false};
@@ -209,10 +208,10 @@ static bool stays_closed(const struct container_ports *p, const struct service_l
 {
     const struct agent_state *a = p->agent;
     struct closed_port_facts f = {
-        .claim = find_claim(services, container_services_list(p->labelled), c->port),
+        .claim = find_claim(services, runtimes_list(p->agent->runtimes), c->port),
         .has_other_use = container_port_has_other_use(a, c->port),
         .may_guard = may_guard_containers(a, services),
-        .are_containers_known = container_services_are_known(p->labelled)};
+        .are_containers_known = runtimes_are_known(p->agent->runtimes)};
 
     if (f.claim == CLAIM_NONE) /* otherwise a listener is the container's */
         f.has_listener = inbound_port_listener(a, c->port).family != 0;
@@ -228,7 +227,7 @@ static void report_listener(struct container_ports *p)
                 "port %u is closed because a guarded container was published "
                 "there; it opens when another program has listened there for %u s%s",
                 p->items[i].port, CONTAINER_LISTENER_MS / 1000,
-                container_services_are_known(p->labelled)
+                runtimes_are_known(p->agent->runtimes)
                     ? ""
                     : ", and weft-containers.service can list the containers, which it cannot now");
             return;
@@ -245,7 +244,7 @@ bool container_ports_refresh(struct container_ports *p)
 
     if (!p || !p->agent->snapshot || p->agent->is_replaced)
         return false;
-    l = container_services_list(p->labelled);
+    l = runtimes_list(p->agent->runtimes);
     services = list_services(p);
     for (size_t i = p->count; i-- > 0;) {
         if (!stays_closed(p, &services, &p->items[i])) {
@@ -324,7 +323,7 @@ static void note_other_container(const struct container_ports *p, const struct c
 
         if (s->port == b->host_port && agent_captures_port(s) &&
             inbound_access_of(a, s) == CAPTURE_CLOSED &&
-            !container_has_place(x, container_services_place(p->labelled, s)))
+            !container_has_place(x, runtimes_place(p->agent->runtimes, s)))
             problems_note(out,
                           "container %.*s is published at port %u of %s, where the rules of "
                           "service %.*s/%.*s apply, too: publish it at another port",
@@ -337,7 +336,7 @@ static void note_other_container(const struct container_ports *p, const struct c
 static void check_bindings(const struct container_ports *p, const struct service_list *services,
                            struct problems *out)
 {
-    const struct container_list *l = container_services_list(p->labelled);
+    const struct container_list *l = runtimes_list(p->agent->runtimes);
     char ip[ADDR_TEXT_MAX];
 
     for (size_t i = 0; i < l->count; i++) {
@@ -369,16 +368,14 @@ void container_ports_problems(const struct container_ports *p, struct problems *
     mem_free(services.items);
 }
 
-struct container_ports *container_ports_new(struct agent_state *a,
-                                            const struct container_services *labelled)
+struct container_ports *container_ports_new(struct agent_state *a)
 {
     struct container_ports *p;
 
-    if (!labelled)
+    if (a->settings.standalone_dir)
         return NULL;
     p = MEM_NEW(struct container_ports);
     p->agent = a;
-    p->labelled = labelled;
     load(p);
     return p;
 }

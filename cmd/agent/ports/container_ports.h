@@ -19,12 +19,10 @@
 
 struct agent_state;
 struct container_ports;
-struct container_services;
 struct problems;
 
-/* Borrows `labelled`. Without it the result is NULL, which the others accept. */
-struct container_ports *container_ports_new(struct agent_state *a,
-                                            const struct container_services *labelled);
+/* In a standalone agent the result is NULL, which the others accept. */
+struct container_ports *container_ports_new(struct agent_state *a);
 void container_ports_free(struct container_ports *p);
 /* Returns true if the ports have changed. */
 bool container_ports_refresh(struct container_ports *p);

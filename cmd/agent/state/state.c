@@ -11,6 +11,43 @@ void agent_notify(struct agent_state *a, enum agent_event event)
     a->hooks->notify(a->owner, event);
 }
 
+const struct module_slot *agent_next_module(const struct agent_state *a,
+                                            const struct module_slot *m)
+{
+    size_t i = m ? (size_t)(m - a->modules) + 1 : 0;
+
+    while (i < a->module_count && !a->modules[i].self)
+        i++;
+    return i < a->module_count ? &a->modules[i] : NULL;
+}
+
+void *agent_module_state(const struct agent_state *a, const struct agent_module *module)
+{
+    for (size_t i = 0; i < a->module_count; i++) {
+        if (a->modules[i].hooks == module)
+            return a->modules[i].self;
+    }
+    return NULL;
+}
+
+void agent_tell_modules(const struct agent_state *a, enum module_event event)
+{
+    EACH_MODULE (m, a, on_event)
+        m->hooks->on_event(m->self, event);
+}
+
+enum instance_effect agent_effect_on(const struct agent_state *a, const struct local_service *s)
+{
+    enum instance_effect greatest = EFFECT_NONE;
+
+    EACH_MODULE (m, a, effect) {
+        const enum instance_effect effect = m->hooks->effect(m->self, s);
+
+        greatest = MAX(greatest, effect);
+    }
+    return greatest;
+}
+
 void agent_subscribe(struct agent_state *a, struct str service_key)
 {
     a->hooks->subscribe(a->owner, service_key);

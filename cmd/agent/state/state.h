@@ -9,6 +9,7 @@
 #pragma once
 
 #include "cmd/agent/capture/capture.h"
+#include "cmd/agent/config/module.h"
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
 #include "mesh/catalog/sync.h"
@@ -33,11 +34,10 @@ enum agent_event {
     AGENT_REFUSALS_CHANGED,   /* the services that are refused, lack their rules or have retired */
     AGENT_CAPTURE_CHANGED,    /* an input of the capture rules, such as a bridge */
     AGENT_CONTAINERS_CHANGED, /* containers, or the ports that are published to them */
-    AGENT_CONSUL_CHANGED,     /* the registrations by Consul's API, or their health */
+    AGENT_SOURCE_CHANGED,     /* what a module's add_services goes by */
     AGENT_OFFER_CHANGED,      /* the set of services that callers may use */
     AGENT_CALLERS_KNOW,       /* uplink.offers_known has grown */
     AGENT_STATUS_CHANGED,     /* a problem or the status line */
-    AGENT_NEIGHBOURS_CHANGED, /* the set of hosts that gossip considers dead */
     AGENT_NAMESPACE_CHANGED,  /* that of callers that belong to no service */
     AGENT_CERTS_CHANGED,      /* the certificate of a service, or the keys for JWTs */
     AGENT_HOST_CERT_CHANGED,  /* the certificate with which the host connects to servers */
@@ -76,6 +76,17 @@ struct agent_confinement {
     struct err no_filter;   /* why its system calls are not filtered */
 };
 
+struct module_slot {
+    const struct agent_module *hooks;
+    void *self; /* NULL while it is closed */
+};
+
+/* Run the next statement for each open module that has the hook. */
+#define EACH_MODULE(m, state, hook)                                                                \
+    for (const struct module_slot *m = agent_next_module(state, NULL); m;                          \
+         m = agent_next_module(state, m))                                                          \
+        if (m->hooks->hook)
+
 struct agent_state {
     struct agent *owner;
     const struct agent_hooks *hooks;
@@ -87,7 +98,7 @@ struct agent_state {
     struct agent_confinement confinement;
     struct agent_member member;   /* link.c writes a new name */
     struct local_set local;       /* groups.c appends the services of groups */
-    struct local_service *listed; /* registered, but without rules; consul/offer.c writes it */
+    struct local_service *listed; /* registered, but without rules; a module writes it */
     size_t listed_count;
     struct map refused;              /* a set of "NS/NAME"; link.c writes the server's answer */
     bool is_shut_out;                /* ejected or removed, so all are refused; see coverage.h */
@@ -100,7 +111,7 @@ struct agent_state {
     uint64_t revision;             /* link.c advances it if a revision changes nothing here */
     struct map subscriptions;      /* by service key; subscriptions.c writes it */
     struct catalog catalog;        /* of `held`, and of what is borrowed from the reserve */
-    struct listings *listings;     /* of `held`, for Consul's clients; NULL: it has none */
+    struct listings *listings;     /* of `held`, if the settings want them; NULL: it has none */
     struct reserve *reserve;       /* NULL: standalone */
     struct snapshot *snapshot;     /* NULL before the first commit */
     struct coverage *coverage;     /* the services whose rules `held` has; NULL: standalone */
@@ -118,11 +129,14 @@ struct agent_state {
     struct uplink *uplink;    /* set by link.c; NULL: standalone, starting or replaced */
     struct inherit inherited; /* the predecessor's sockets; each part removes its own */
 
-    /* health.c sets these three. They are NULL in an agent that is starting or replaced. */
+    /* health.c sets these two. They are NULL in an agent that is starting or replaced. */
     struct readiness *readiness;
     struct withdrawals *withdrawals;
-    struct deploys *deploys;
-    struct map held_ports; /* a set, by the bytes of a uint16_t; deploys.c writes it */
+
+    struct module_slot *modules;
+    size_t module_count;
+    struct map held_ports;     /* a set, by the bytes of a uint16_t; a module writes it */
+    struct runtimes *runtimes; /* a module sets it; NULL: nothing lists the containers */
 
     bool is_ready;
     bool is_host_stopping; /* the host is shutting down */
@@ -133,6 +147,14 @@ struct agent_state {
 
 /* Report a change. The agent reacts before this returns, and may call the reporting part. */
 void agent_notify(struct agent_state *a, enum agent_event event);
+
+/* Return the open module after `m`, or the first for NULL; NULL at the end. */
+const struct module_slot *agent_next_module(const struct agent_state *a,
+                                            const struct module_slot *m);
+/* Return what the module's `open` has returned, or NULL while it is closed. */
+void *agent_module_state(const struct agent_state *a, const struct agent_module *module);
+void agent_tell_modules(const struct agent_state *a, enum module_event event);
+enum instance_effect agent_effect_on(const struct agent_state *a, const struct local_service *s);
 
 /* Ask the server for a service, unless the agent has done so before. */
 void agent_subscribe(struct agent_state *a, struct str service_key);

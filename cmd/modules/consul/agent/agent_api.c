@@ -7,6 +7,7 @@
 #include "cmd/modules/consul/agent/answers.h"
 #include "cmd/modules/consul/agent/previous.h"
 #include "cmd/modules/consul/agent/reader.h"
+#include "cmd/modules/consul/agent/settings.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
@@ -108,7 +109,7 @@ static int get_self(struct call *c)
 
     json_object(w, NULL);
     json_object(w, "Config");
-    json_str(w, "Datacenter", a->settings.consul_datacenter);
+    json_str(w, "Datacenter", consul_settings(&a->settings)->datacenter);
     json_cstr(w, "NodeName", a->member.name);
     json_cstr(w, "Version", CONSUL_VERSION);
     json_cstr(w, "Revision", "weft-" WEFT_VERSION);
@@ -124,7 +125,7 @@ static int get_self(struct call *c)
     json_cstr(w, "Addr", addr_format_ip(&a->self.address, text));
     json_object(w, "Tags");
     json_cstr(w, "build", CONSUL_VERSION ":weft-" WEFT_VERSION);
-    json_str(w, "dc", a->settings.consul_datacenter);
+    json_str(w, "dc", consul_settings(&a->settings)->datacenter);
     json_end(w);
     json_end(w);
     json_end(w);
@@ -135,7 +136,7 @@ static void write_service(struct call *c, const struct consul_instance *x)
 {
     json_object(&c->w, NULL);
     service_definition_write(&x->service, &c->w);
-    json_str(&c->w, "Datacenter", c->api->agent->settings.consul_datacenter);
+    json_str(&c->w, "Datacenter", consul_settings(&c->api->agent->settings)->datacenter);
     json_end(&c->w);
 }
 
@@ -405,7 +406,8 @@ static void refuse(struct call *c, const struct agent_route *route)
     if (status == 400 && (route->run == put_service || route->run == put_check))
         consul_note_need(&c->api->agent->settings, "consul registration",
                          "a registration by Consul's API was refused: %s", c->err.text);
-    if (!c->api->agent->settings.consul_merge || !consul_reader_relay(c->api->reader, c->request))
+    if (!consul_settings(&c->api->agent->settings)->merges ||
+        !consul_reader_relay(c->api->reader, c->request))
         consul_answer_text(c->request, status, "%s", c->err.text);
 }
 

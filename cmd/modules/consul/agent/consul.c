@@ -9,6 +9,7 @@
 #include "cmd/modules/consul/agent/client.h"
 #include "cmd/modules/consul/agent/previous.h"
 #include "cmd/modules/consul/agent/reader.h"
+#include "cmd/modules/consul/agent/settings.h"
 #include "cmd/modules/consul/agent/survey.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -49,7 +50,7 @@ static bool has_allowed_host(const struct consul *c, const struct serve_request 
 
 static bool may_write(const struct agent_settings *s, uint32_t user)
 {
-    struct str list = s->consul_users, name;
+    struct str list = consul_settings(s)->users, name;
     struct err ignored; /* an unknown user may not write */
     uint32_t listed;
 
@@ -120,7 +121,7 @@ static void answer_unsupported(struct consul *c, struct serve_request *r)
     };
     struct str rest = r->path, part;
     const struct agent_settings *s = &c->api.agent->settings;
-    const bool is_kept = s->consul_previous.family && !s->consul_merge;
+    const bool is_kept = consul_settings(s)->previous.family && !consul_settings(s)->merges;
     size_t i = 0;
 
     while (!str_starts(r->path, str_from(rows[i].prefix)))
@@ -142,7 +143,7 @@ static void answer_unsupported(struct consul *c, struct serve_request *r)
                      is_kept ? "keep the Consul at consul_previous" : rows[i].remedy);
     if (c->api.registry && consul_reader_relay(c->api.reader, r))
         return;
-    if (consul_previous_is_hidden(&c->api.agent->settings.consul_previous, r))
+    if (consul_previous_is_hidden(&consul_settings(&c->api.agent->settings)->previous, r))
         consul_answer_text(r, 403,
                            "this is weft, which passes no request of a container to Consul while "
                            "consul_previous is a loopback address");
@@ -163,7 +164,7 @@ static bool handle_status(const struct consul *c, struct serve_request *r)
 
     if (!consul_client_reads(r) || !(is_list || str_eq(r->path, STR("/v1/status/leader"))))
         return false;
-    own.port = c->api.agent->settings.consul_api.port;
+    own.port = consul_settings(&c->api.agent->settings)->api.port;
     buf_init(&answer, 2 * sizeof(text));
     if (is_list)
         json_array(&w, NULL);
@@ -197,7 +198,7 @@ static void refuse_writer(struct consul *c, struct serve_request *r, const struc
 
     consul_note_need(s, "consul access", "Consul's API has refused a client: %s", err->text);
     /* A maintenance at Consul alone would leave the instance in use. */
-    if (!s->consul_merge || str_contains(r->path, "/maintenance") ||
+    if (!consul_settings(s)->merges || str_contains(r->path, "/maintenance") ||
         !consul_reader_relay(c->api.reader, r))
         consul_answer_text(r, 403, "%s", err->text);
 }
@@ -296,7 +297,7 @@ static void listen_now(struct task *t, unsigned notes)
     struct consul *c = CONTAINER(t, struct consul, task);
     struct agent_state *a = c->api.agent;
     struct err err;
-    const int fd = serve_inherit_tcp(&a->inherited, &a->settings.consul_api, &err);
+    const int fd = serve_inherit_tcp(&a->inherited, &consul_settings(&a->settings)->api, &err);
 
     (void)notes;
     if (fd >= 0) {
@@ -315,7 +316,7 @@ struct consul *consul_new(struct agent_state *a)
 {
     struct consul *c;
 
-    if (!a->settings.consul_api.family)
+    if (!consul_settings(&a->settings)->api.family)
         return NULL;
     c = MEM_NEW(struct consul);
     c->api = (struct consul_agent_api){
@@ -402,15 +403,13 @@ void consul_free(struct consul *c)
 
 /* ---- for the agent ---- */
 
-void consul_add_services(struct consul *c, const struct consul_containers *containers)
+bool consul_add_services(struct consul *c, const struct consul_containers *containers, bool is_new)
 {
-    if (c && c->api.registry)
+    if (!c || !c->api.registry)
+        return false;
+    if (is_new)
         consul_offer_add(c->api.offer, c->api.registry, containers);
-}
-
-bool consul_update_services(struct consul *c, const struct consul_containers *containers)
-{
-    return c && c->api.registry && consul_offer_update(c->api.offer, c->api.registry, containers);
+    return is_new || consul_offer_update(c->api.offer, c->api.registry, containers);
 }
 
 void consul_follow_drains(struct consul *c, const struct drains *drains)

@@ -6,7 +6,7 @@
  *            offer.c turns into services. reader.c has those of discovery. Any other route gets 501
  *            and a note; never 404, which clients take for an absent key.
  * Errors:    a port that is held is a problem, and is tried again.
- * Ownership: the agent owns it. It is NULL while consul_api is off, which all functions accept.
+ * Ownership: module.c owns it. It is NULL while consul_api is off, which all functions accept.
  * Threads:   the control thread.
  */
 #pragma once
@@ -29,9 +29,8 @@ void consul_reload(struct consul *c);
 void consul_retire(struct consul *c);
 void consul_free(struct consul *c);
 
-/* As consul_offer_add() and consul_offer_update(). */
-void consul_add_services(struct consul *c, const struct consul_containers *containers);
-bool consul_update_services(struct consul *c, const struct consul_containers *containers);
+/* As consul_offer_add() if `is_new`, and else as consul_offer_update(). */
+bool consul_add_services(struct consul *c, const struct consul_containers *containers, bool is_new);
 
 /* Repeat the drains of registered services at consul_previous, for hosts that have not moved. */
 void consul_follow_drains(struct consul *c, const struct drains *drains);

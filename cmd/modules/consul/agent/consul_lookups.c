@@ -29,7 +29,8 @@ struct entry {
 };
 
 struct consul_lookups {
-    const struct dns_options *options;
+    const struct consul_zone *zone;
+    struct loop *loop;
     struct resolver *resolver; /* made when it is first needed */
     struct map entries;
 };
@@ -107,19 +108,18 @@ static void on_instances(void *arg, const struct fetch_answer *answer, const str
 
 static void start(struct consul_lookups *all, struct entry *e, struct str key)
 {
-    const struct dns_options *o = all->options;
     const struct fetch_request r = {
-        .server = {.addrs = &o->consul.previous, .addr_count = 1, .mark = o->mark},
+        .server = {.addrs = &all->zone->previous, .addr_count = 1, .mark = all->zone->mark},
         .path = key,
         .answer_max = LIMIT_RESOURCE_BYTES,
         .timeout_ms = CONSUL_MS};
 
     if (key.p[0] == '/') {
-        e->fetch = fetch_start(o->loop, &r, on_instances, e);
+        e->fetch = fetch_start(all->loop, &r, on_instances, e);
         return;
     }
     if (!all->resolver) /* without the mark, so that the names of the mesh are found too */
-        all->resolver = resolver_new(o->loop, o->consul.resolv_conf, 0);
+        all->resolver = resolver_new(all->loop, all->zone->resolv_conf, 0);
     e->lookup = resolver_find(all->resolver, str_cstr(key), on_addresses, e);
 }
 
@@ -158,7 +158,7 @@ const struct consul_found *consul_lookups_find(struct consul_lookups *all, bool 
         return &failure;
     if (!e) {
         e = MEM_NEW(struct entry);
-        e->loop = all->options->loop;
+        e->loop = all->loop;
         (void)map_put(&all->entries, key, e); /* it is new */
     }
     if (loop_now_ms(e->loop) < e->until_ms)
@@ -169,11 +169,12 @@ const struct consul_found *consul_lookups_find(struct consul_lookups *all, bool 
     return NULL;
 }
 
-struct consul_lookups *consul_lookups_new(const struct dns_options *o)
+struct consul_lookups *consul_lookups_new(const struct consul_zone *zone, struct loop *loop)
 {
     struct consul_lookups *all = MEM_NEW(struct consul_lookups);
 
-    all->options = o;
+    all->zone = zone;
+    all->loop = loop;
     map_init(&all->entries);
     return all;
 }

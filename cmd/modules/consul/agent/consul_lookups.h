@@ -7,8 +7,10 @@
  */
 #pragma once
 
-#include "cmd/agent/dns/dns.h"
+#include "cmd/modules/consul/agent/consul_names.h"
 #include "mesh/catalog/listing.h"
+
+struct loop;
 
 struct consul_found {
     struct listed_instance *instances; /* for a host name, they have only `at` */
@@ -16,7 +18,7 @@ struct consul_found {
     bool has_failed;
 };
 
-struct consul_lookups *consul_lookups_new(const struct dns_options *o);
+struct consul_lookups *consul_lookups_new(const struct consul_zone *zone, struct loop *loop);
 void consul_lookups_free(struct consul_lookups *all); /* no wait may be left */
 /* Returns NULL if `w` waits. The result is valid until the end of the turn. */
 const struct consul_found *consul_lookups_find(struct consul_lookups *all, bool is_service,

@@ -25,10 +25,10 @@ struct consul_zone {
     struct str domain; /* in lower case; empty: no name is answered */
     struct str datacenter;
     struct addr previous; /* the API of a Consul whose instances are added; family 0: none */
-    struct addr port, previous_port; /* consul_dns and consul_previous_dns, likewise */
-    bool merges;                     /* else `previous` is asked only for its own servers */
+    bool merges;          /* else `previous` is asked only for its own servers */
     const char *resolv_conf;
-    struct consul_lookups *lookups; /* the server sets it; NULL: host names are not resolved */
+    uint32_t mark;                  /* of the sockets towards `previous` */
+    struct consul_lookups *lookups; /* NULL: host names are not resolved */
 };
 
 /* Write the answer to `message`, which was parsed as `q`, and return its size. Returns 0 for a name

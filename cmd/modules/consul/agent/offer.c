@@ -202,7 +202,7 @@ static void add_address(struct caller_key *k, const struct addr *at)
 /* Has Docker or Podman a container with this address? Then its name decides. */
 static bool is_of_runtime(const struct consul_containers *c, const struct addr *at)
 {
-    const struct container_list *list = c->runtimes ? container_services_list(c->runtimes) : NULL;
+    const struct container_list *list = c->runtimes ? runtimes_list(c->runtimes) : NULL;
 
     for (size_t i = 0; list && i < list->count; i++) {
         for (size_t k = 0; k < list->items[i].address_count; k++) {
@@ -240,7 +240,7 @@ static void add_bridge_address(const struct consul_containers *c, struct consul_
 static void add_containers(const struct consul_containers *c, struct str allocation,
                            struct caller_key *k, struct buf *units)
 {
-    const struct container_list *list = c->runtimes ? container_services_list(c->runtimes) : NULL;
+    const struct container_list *list = c->runtimes ? runtimes_list(c->runtimes) : NULL;
 
     for (size_t i = 0; list && i < list->count; i++) {
         const struct container *x = &list->items[i];
@@ -250,7 +250,7 @@ static void add_containers(const struct consul_containers *c, struct str allocat
         if (x->address_count == 0 && units->n + x->id.n + 32 < OWNER_UNIT_BYTES)
             buf_printf(units, " docker-%.*s*.scope", STR_ARG(x->id));
         /* Without the watcher, an address may be another container's by now. */
-        for (size_t n = 0; n < x->address_count && container_services_are_known(c->runtimes); n++)
+        for (size_t n = 0; n < x->address_count && runtimes_are_known(c->runtimes); n++)
             add_address(k, &x->addresses[n]);
     }
 }
@@ -322,7 +322,7 @@ static struct plan *make_plans(const struct consul_offer *o, const struct consul
         *end++ = (struct plan){
             .instance = x, .ns = x->service.ns.n ? x->service.ns : str_from(o->agent->member.ns)};
     }
-    container_services_follow_allocations(c->runtimes, has_allocations);
+    container_services_follow_allocations(c->services, has_allocations);
     has_units = has_allocations && !owner_why_no_units();
     for (struct plan *p = plans; p < end; p++)
         p->listed = why_listed(plans, r->count, p->instance, a);

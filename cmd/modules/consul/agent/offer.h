@@ -22,10 +22,12 @@ struct container_services;
 struct containers;
 struct drains;
 struct problems;
+struct runtimes;
 
 /* The parts that know which containers belong to an allocation. Each may be NULL. */
 struct consul_containers {
-    struct container_services *runtimes;
+    struct container_services *services;
+    const struct runtimes *runtimes;
     const struct containers *networks;
     const struct container_guard *guard;
 };

@@ -3,6 +3,7 @@
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/modules/consul/agent/answers.h"
 #include "cmd/modules/consul/agent/definition.h"
+#include "cmd/modules/consul/agent/settings.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -52,7 +53,7 @@ void consul_note_need(const struct agent_settings *s, const char *subject, const
     va_start(ap, fmt);
     buf_vprintf(&text, fmt, ap);
     va_end(ap);
-    if (s->consul_previous.family)
+    if (consul_settings(s)->previous.family)
         problem_keep_on(str_from(subject), PROBLEM_NOTE_CONSUL, "%.*s", STR_ARG(buf_str(&text)));
     else
         problem_raise_on(str_from(subject), PROBLEM_NOTE, "%.*s", STR_ARG(buf_str(&text)));
@@ -66,7 +67,7 @@ static struct fetch_request own_request(const struct previous_consul *p, struct 
     const struct agent_settings *s = &p->agent->settings;
 
     return (struct fetch_request){
-        .server = {.addrs = &s->consul_previous, .addr_count = 1, .mark = s->marks.own},
+        .server = {.addrs = &consul_settings(s)->previous, .addr_count = 1, .mark = s->marks.own},
         .method = method,
         .path = path,
         .answer_max = ANSWER_BYTES_MAX,
@@ -121,8 +122,9 @@ void previous_report(struct previous_consul *p, const char *failure)
                   "the Consul at consul_previous does not answer, so %s: %s; start it, or remove "
                   "consul_previous from "
                   "agent.ini if nothing needs it",
-                  p->agent->settings.consul_merge ? "queries fail and registrations do not reach it"
-                                                  : "requests for keys and locks fail",
+                  consul_settings(&p->agent->settings)->merges
+                      ? "queries fail and registrations do not reach it"
+                      : "requests for keys and locks fail",
                   failure);
 }
 
@@ -199,7 +201,7 @@ static bool is_harmful(const struct fetch_request *request, unsigned status)
 
 static void check_datacenter(struct previous_consul *p, struct str answer)
 {
-    const struct str ours = p->agent->settings.consul_datacenter;
+    const struct str ours = consul_settings(&p->agent->settings)->datacenter;
     struct err ignored; /* queries report a Consul that makes no sense */
     struct node *list;
     struct arena a;
@@ -400,16 +402,16 @@ struct previous_consul *previous_new(struct agent_state *a)
 {
     struct previous_consul *p;
 
-    if (!a->settings.consul_merge)
+    if (!consul_settings(&a->settings)->merges)
         state_file_remove(a->files, file.name);
-    if (!a->settings.consul_previous.family)
+    if (!consul_settings(&a->settings)->previous.family)
         return NULL;
     p = MEM_NEW(struct previous_consul);
     p->agent = a;
     list_init(&p->queue);
     task_init(&p->task, a->loop, send_next);
     timer_init(&p->retry, &p->task, NOTE_SEND);
-    if (a->settings.consul_merge &&
+    if (consul_settings(&a->settings)->merges &&
         a->inherited.count == 0) /* else a predecessor still sends them */
         previous_load(p);
     return p;

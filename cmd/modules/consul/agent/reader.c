@@ -3,6 +3,7 @@
 #include "cmd/modules/consul/agent/answers.h"
 #include "cmd/modules/consul/agent/client.h"
 #include "cmd/modules/consul/agent/previous.h"
+#include "cmd/modules/consul/agent/settings.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/os/problems.h"
@@ -263,7 +264,8 @@ static struct reading *begin_reading(struct consul_reader *r, struct serve_reque
 
 static bool may_relay(const struct consul_reader *r, const struct serve_request *q)
 {
-    if (!r->previous || consul_previous_is_hidden(&r->agent->settings.consul_previous, q))
+    if (!r->previous ||
+        consul_previous_is_hidden(&consul_settings(&r->agent->settings)->previous, q))
         return false;
     return consul_client_reads(q) || consul_client_is_local(q);
 }
@@ -276,8 +278,8 @@ bool consul_reader_handle(struct consul_reader *r, struct serve_request *q)
     if (!str_eq(q->method, STR("GET")))
         return false;
     x = begin_reading(r, q);
-    if (answers_read_query(q->head->path, r->agent->settings.consul_datacenter, &x->arena,
-                           &x->query, &err)) {
+    if (answers_read_query(q->head->path, consul_settings(&r->agent->settings)->datacenter,
+                           &x->arena, &x->query, &err)) {
         end_reading(x);
         if (err.code == ERR_INVALID)
             consul_note_need(&r->agent->settings, "consul query",
@@ -292,7 +294,7 @@ bool consul_reader_handle(struct consul_reader *r, struct serve_request *q)
         return true;
     }
     x->query.hides_check_details =
-        consul_previous_is_hidden(&r->agent->settings.consul_previous, q);
+        consul_previous_is_hidden(&consul_settings(&r->agent->settings)->previous, q);
     set_deadline(x, UNKNOWN_MS);
     if (r->merges)
         ask_previous(x);
@@ -365,7 +367,7 @@ struct consul_reader *consul_reader_new(struct agent_state *a)
     r->agent = a;
     r->index = (uint64_t)loop_wall_ms(a->loop);
     r->previous = previous_new(a);
-    r->merges = a->settings.consul_merge;
+    r->merges = consul_settings(&a->settings)->merges;
     list_init(&r->readings);
     consul_reader_follow(r);
     return r;

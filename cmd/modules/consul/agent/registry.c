@@ -7,6 +7,7 @@
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/state/state.h"
+#include "cmd/modules/consul/agent/settings.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
@@ -94,7 +95,7 @@ void consul_registry_flush(struct consul_registry *r)
         return;
     timer_stop(&r->quiet);
     r->first_change_ms = 0;
-    agent_notify(r->agent, AGENT_CONSUL_CHANGED);
+    agent_notify(r->agent, AGENT_SOURCE_CHANGED);
     r->apply_ms = clock_monotonic_ms() - began_ms;
 }
 
@@ -145,7 +146,7 @@ static void on_check_expired(void *instance)
     struct consul_instance *x = instance;
     const struct consul_check *worst = consul_worst_check(x);
 
-    if (!x->registry->agent->settings.consul_merge || !worst || worst->has_passed)
+    if (!consul_settings(&x->registry->agent->settings)->merges || !worst || worst->has_passed)
         consul_deregister(x);
 }
 

@@ -5,7 +5,7 @@
  * closed for LEAVING_CLOSED_MS, or until another registration takes the port.
  *
  * Flow:      agent_api.c makes changes. Each is saved at once. After a moment without one, the
- *            agent gets AGENT_CONSUL_CHANGED, and offer.c turns the instances into services.
+ *            agent gets AGENT_SOURCE_CHANGED, and offer.c turns the instances into services.
  * Ownership: struct consul has it. It owns its instances, which stay valid until the end of the
  *            turn in which they are removed.
  * Errors:    a change that fails changes nothing. One that cannot be saved is made all the same,

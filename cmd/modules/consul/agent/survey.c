@@ -5,6 +5,7 @@
 
 #include "cmd/agent/state/state.h"
 #include "cmd/modules/consul/agent/answers.h"
+#include "cmd/modules/consul/agent/settings.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -72,7 +73,7 @@ static void on_answer(void *arg, const struct fetch_answer *a, const struct err 
     s->is_done = s->is_wanted && (part == NODES || s->failure.text[0]);
     s->is_wanted &= !s->is_done;
     s->next = !s->is_done && (s->is_wanted || part < CHECKS) ? part + 1 : SELF;
-    if (s->next != SELF || s->is_done || s->agent->settings.consul_merge)
+    if (s->next != SELF || s->is_done || consul_settings(&s->agent->settings)->merges)
         timer_in(&s->timer, s->next != SELF ? 0 : AGAIN_MS);
 }
 
@@ -81,7 +82,7 @@ static void ask(struct task *t, unsigned notes)
     struct consul_survey *s = CONTAINER(t, struct consul_survey, task);
     const struct agent_settings *settings = &s->agent->settings;
     struct http_field token = {.name = STR("x-consul-token")};
-    struct fetch_request r = {.server = {.addrs = &settings->consul_previous,
+    struct fetch_request r = {.server = {.addrs = &consul_settings(settings)->previous,
                                          .addr_count = 1,
                                          .mark = settings->marks.own},
                               .path = str_from(paths[s->next]),
@@ -135,7 +136,7 @@ void consul_survey_notes(const struct consul_survey *s, const struct consul_regi
 {
     const struct consul_instance *x;
 
-    if (!s || !s->agent->settings.consul_merge)
+    if (!s || !consul_settings(&s->agent->settings)->merges)
         return;
     if (node_first(s->answers[SELF], "DebugConfig.Watches"))
         problems_add(
@@ -244,9 +245,9 @@ static void write_host(const struct consul_survey *s, const struct consul_regist
     json_cstr(w, "address", addr_format_ip(&s->agent->self.address, (char[ADDR_TEXT_MAX]){0}));
     json_int(w, "uptimeSeconds", (loop_now_ms(s->agent->loop) - s->since_ms) / 1000);
     json_flag(w, "bypassed",
-              s->agent->settings.consul_previous.port == 8500 &&
-                  addr_is_loopback(&s->agent->settings.consul_previous));
-    json_flag(w, "merges", s->agent->settings.consul_merge);
+              consul_settings(&s->agent->settings)->previous.port == 8500 &&
+                  addr_is_loopback(&consul_settings(&s->agent->settings)->previous));
+    json_flag(w, "merges", consul_settings(&s->agent->settings)->merges);
     problems_add_raised(&p);
     consul_survey_notes(s, r, &p);
     json_array(w, "needs");
@@ -295,7 +296,7 @@ void consul_survey_write(struct consul_survey *s, const struct consul_registry *
 struct consul_survey *consul_survey_new(struct agent_state *a)
 {
     struct consul_survey *s =
-        a->settings.consul_previous.family ? MEM_NEW(struct consul_survey) : NULL;
+        consul_settings(&a->settings)->previous.family ? MEM_NEW(struct consul_survey) : NULL;
 
     if (!s)
         return NULL;

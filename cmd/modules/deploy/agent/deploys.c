@@ -513,16 +513,16 @@ bool deploys_accept(struct deploys *all, struct str service)
     return has_one;
 }
 
-enum deploy_effect deploys_effect(const struct deploys *all, const struct local_service *s)
+enum instance_effect deploys_effect(const struct deploys *all, const struct local_service *s)
 {
     for (const struct deploy *d = all ? all->first : NULL; d; d = d->next) {
         if (!deploy_phases[d->state.phase].is_aside || !service_name_is(&d->name, s))
             continue;
         if (d->state.phase == DEPLOY_RUNNING && !deploy_holds(&d->state, deploy_now_ms(d)))
-            return DEPLOY_RESTARTS;
-        return d->state.phase == DEPLOY_FAILED ? DEPLOY_SETS_ASIDE : DEPLOY_HIDES_HEALTH;
+            return EFFECT_RESTARTS;
+        return d->state.phase == DEPLOY_FAILED ? EFFECT_SETS_ASIDE : EFFECT_HIDES_HEALTH;
     }
-    return DEPLOY_NO_EFFECT;
+    return EFFECT_NONE;
 }
 
 void deploys_problems(const struct deploys *all, struct problems *p)

@@ -1,6 +1,6 @@
 /* The agent's part of `weft deploy`.
  *
- * A deploy waits for its turn (cmd/modules/deploy/server/deploy_turns.h). The instance then becomes the last
+ * A deploy waits for its turn (server/deploy_turns.h). The instance then becomes the last
  * resort of its callers, and the calls that still arrive are held (proxy/upstream/hold.h) until it
  * is healthy again, or until the timeout. So a service with a single instance, and a host without a
  * server, need no special handling. The instance must then stay healthy, and serve its calls
@@ -13,12 +13,13 @@
  *            before the command runs, the deploy ends; if later, the deploy continues as if the
  *            command had succeeded. A pipeline posts from several processes, so it has a lease,
  *            whose expiry is treated like a killed command line.
- * Ownership: agent_state.deploys. All functions but deploys_handle() accept NULL.
+ * Ownership: it is the state of the module.
  * Threads:   the control thread.
  * Storage:   deploys.json, so that a deploy and its failure outlast a restart of the agent.
  */
 #pragma once
 
+#include "cmd/agent/config/module.h"
 #include "cmd/agent/health/audit_queue.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
@@ -57,13 +58,5 @@ int deploys_check_waiting(const struct deploys *all, const struct node *request,
 /* End the failed deploys of a service, or of all if it is empty. False: there is none. */
 bool deploys_accept(struct deploys *all, struct str service);
 
-/* What a deploy does to an instance. Each value includes those before it. */
-enum deploy_effect {
-    DEPLOY_NO_EFFECT,
-    DEPLOY_SETS_ASIDE, /* callers use it only as a last resort */
-    DEPLOY_RESTARTS,
-    DEPLOY_HIDES_HEALTH /* from callers, whose calls are held */
-};
-
-enum deploy_effect deploys_effect(const struct deploys *all, const struct local_service *s);
+enum instance_effect deploys_effect(const struct deploys *all, const struct local_service *s);
 void deploys_problems(const struct deploys *all, struct problems *p);

@@ -12,56 +12,21 @@
  * when it saves a list.
  *
  * Ownership: everything lives in the list's arena.
- * Limits:    CONTAINER_LIST_BYTES, CONTAINER_ADDRESSES_MAX.
+ * Limits:    CONTAINER_LIST_BYTES.
  */
 #pragma once
 
-#include "mesh/base/addr.h"
-#include "mesh/base/arena.h"
+#include "cmd/agent/containers/runtimes.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
 #define CONTAINER_SOCKET       "/run/weft-containers.socket"
 #define CONTAINER_LABEL_PREFIX "weft."
 #define CONTAINER_LIST_BYTES   (8u << 20)
-/* Limit (Capture): Addresses of a container.
- * If exceeded: Further ones are not guarded, which is the problem `application-exposed`. */
-#define CONTAINER_ADDRESSES_MAX 32u
-#define CONTAINER_ID_BYTES      12u /* as `docker ps` shows it */
+#define CONTAINER_ID_BYTES     12u /* as `docker ps` shows it */
 
 struct json_writer;
 struct node;
-
-/* The addresses of the host at which a port is published. */
-enum container_reach { CONTAINER_AT_ALL, CONTAINER_AT_LOOPBACK, CONTAINER_AT_ONE };
-
-struct container_binding {
-    uint16_t port, host_port;
-    enum container_reach reach;
-    struct addr at; /* without a port */
-};
-
-struct container {
-    struct str id, name, unready, refusal;
-    struct str image;      /* its id; only the watcher knows it */
-    struct str network_of; /* the id of the container whose network it shares, or empty */
-    struct addr addresses[CONTAINER_ADDRESSES_MAX];
-    size_t address_count;
-    struct container_binding *bindings;
-    size_t binding_count;
-    const struct node *labels; /* a map of strings, or NULL */
-    uint16_t host_port;        /* at which the agent listens for its service; 0: none */
-    bool has_image_labels, is_internal, has_no_icc, has_host_network;
-};
-
-struct container_list { /* a zeroed one is empty */
-    struct arena arena;
-    struct container *items;
-    size_t count;
-    struct str error; /* the first */
-    struct str rootless;
-    const struct node *unlisted; /* the first of their ids */
-};
 
 /* What the label weft.service says: [NAMESPACE/]NAME[:PORT]. */
 struct container_service {

@@ -14,7 +14,6 @@
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
-#include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/container_port.h"
@@ -35,10 +34,10 @@ struct refusal {
 };
 
 struct container_services {
+    struct runtimes runtimes;
     struct agent_state *agent;
     struct container_feed *feed;
     struct container_verdicts *verdicts;
-    struct container_list list; /* the latest */
     struct buf path;            /* of the saved list */
     struct buf applied;         /* the containers in `local`, as they are saved */
     size_t file_count;          /* of the services in `local` that files have declared */
@@ -47,7 +46,6 @@ struct container_services {
     struct map sharers;         /* id -> the first refusal of those that share its network */
     struct vacancy *vacancies;
     struct addr *known; /* of the last plan */
-    bool holds_calls;
     bool is_consulted;
     bool follows_allocations;
     bool has_runtime, is_reviewing;
@@ -56,7 +54,6 @@ struct container_services {
     int64_t line_ms;          /* when the watcher last sent a list, or was lost */
     bool has_had_application; /* in a container, since it is consulted */
     int64_t listed_ms;        /* 0: no list has come since the boot */
-    char lost[ERR_TEXT_MAX];  /* why the list may be out of date; empty: it is not */
     bool was_lost;            /* when `local` was filled */
     bool is_new;              /* the list has not been compared with `applied` yet */
 };
@@ -82,35 +79,12 @@ static bool is_wanted(const struct container_services *c)
            (c->follows_allocations && c->has_runtime);
 }
 
-static bool is_published_at(const struct container_binding *b, const struct addr *app)
-{
-    return b->host_port == app->port &&
-           (addr_same_ip(&b->at, app) ||
-            (b->reach == CONTAINER_AT_ALL &&
-             (addr_is_loopback(app) || addr_is_any(app) || local_address_exists(app))));
-}
-
-static struct container_place place_in(const struct container *x, const struct local_service *s)
-{
-    if (s->is_gateway || !s->app.port)
-        return (struct container_place){0};
-    for (size_t i = 0; i < x->address_count; i++) {
-        if (addr_same_ip(&x->addresses[i], &s->app))
-            return (struct container_place){x, s->app.port, false};
-    }
-    for (size_t i = 0; i < x->binding_count; i++) {
-        if (is_published_at(&x->bindings[i], &s->app))
-            return (struct container_place){x, x->bindings[i].port, true};
-    }
-    return (struct container_place){0};
-}
-
 static bool has_application(const struct container_services *c, const struct container *x)
 {
     bool has = false;
 
     for (size_t i = 0; i < c->file_count; i++)
-        has |= place_in(x, &c->agent->local.services[i]).container != NULL;
+        has |= container_place_in(x, &c->agent->local.services[i]).container != NULL;
     return has;
 }
 
@@ -125,15 +99,16 @@ static void describe(const struct container_services *c, struct buf *out)
     struct json_writer w = json_writer(out);
     struct map shared = {0};
 
-    for (size_t i = 0; i < c->list.count; i++) {
-        if (c->list.items[i].labels && c->list.items[i].network_of.n > 0)
-            map_put(&shared, c->list.items[i].network_of, &shared);
+    for (size_t i = 0; i < c->runtimes.list.count; i++) {
+        if (c->runtimes.list.items[i].labels && c->runtimes.list.items[i].network_of.n > 0)
+            map_put(&shared, c->runtimes.list.items[i].network_of, &shared);
     }
     json_object(&w, NULL);
     json_array(&w, "containers");
-    for (size_t i = 0; i < c->list.count; i++) {
-        if (matters(c, &c->list.items[i]) || map_get(&shared, c->list.items[i].id))
-            container_write(&c->list.items[i], &w);
+    for (size_t i = 0; i < c->runtimes.list.count; i++) {
+        if (matters(c, &c->runtimes.list.items[i]) ||
+            map_get(&shared, c->runtimes.list.items[i].id))
+            container_write(&c->runtimes.list.items[i], &w);
     }
     json_end(&w);
     json_end(&w);
@@ -144,8 +119,8 @@ static void describe(const struct container_services *c, struct buf *out)
 
 static bool is_port_taken(const struct container_services *c, uint16_t port)
 {
-    for (size_t i = 0; i < c->list.count; i++) {
-        const struct container *x = &c->list.items[i];
+    for (size_t i = 0; i < c->runtimes.list.count; i++) {
+        const struct container *x = &c->runtimes.list.items[i];
 
         if (x->host_port == port)
             return true;
@@ -198,7 +173,7 @@ static void keep_ports(const struct container_list *from, struct container_list 
 static void add_addresses(const struct container_services *c, const struct container *x,
                           struct caller_key *key)
 {
-    for (size_t i = 0; i < x->address_count && !*c->lost; i++)
+    for (size_t i = 0; i < x->address_count && !*c->runtimes.lost; i++)
         key->containers[key->container_count++] =
             (struct cidr){x->addresses[i], x->addresses[i].family == 4 ? 32 : 128};
 }
@@ -207,14 +182,14 @@ static void resolve_names(struct container_services *c, struct str text, struct 
 {
     size_t count = 0;
 
-    for (size_t i = 0; i < c->list.count; i++) {
-        if (caller_names_container(text, c->list.items[i].name))
-            count += c->list.items[i].address_count;
+    for (size_t i = 0; i < c->runtimes.list.count; i++) {
+        if (caller_names_container(text, c->runtimes.list.items[i].name))
+            count += c->runtimes.list.items[i].address_count;
     }
     caller_read_containers(text, count, &c->arena, key);
-    for (size_t i = 0; i < c->list.count; i++) {
-        if (caller_names_container(text, c->list.items[i].name))
-            add_addresses(c, &c->list.items[i], key);
+    for (size_t i = 0; i < c->runtimes.list.count; i++) {
+        if (caller_names_container(text, c->runtimes.list.items[i].name))
+            add_addresses(c, &c->runtimes.list.items[i], key);
     }
 }
 
@@ -332,8 +307,8 @@ static void fill(struct container_services *c)
         if (caller_has_container_names(local->container_keys[i]))
             resolve_names(c, local->container_keys[i], &local->services[i].calls);
     }
-    for (size_t i = 0; i < c->list.count; i++) {
-        struct container *x = &c->list.items[i];
+    for (size_t i = 0; i < c->runtimes.list.count; i++) {
+        struct container *x = &c->runtimes.list.items[i];
 
         c->has_had_application |= c->is_consulted && has_application(c, x);
         if (x->labels && !is_wanted(c))
@@ -343,7 +318,7 @@ static void fill(struct container_services *c)
     }
     vacancies_add_services(c->vacancies, c->agent, &c->arena);
     local->file_service_count = local->service_count;
-    c->was_lost = *c->lost != 0;
+    c->was_lost = *c->runtimes.lost != 0;
     c->is_new = false;
     save(c);
 }
@@ -354,7 +329,7 @@ static void on_lost(void *arg, const char *why)
 {
     struct container_services *c = arg;
 
-    str_fit(c->lost, sizeof(c->lost), str_from(why));
+    str_fit(c->runtimes.lost, sizeof(c->runtimes.lost), str_from(why));
     c->line_ms = loop_now_ms(c->agent->loop);
     c->is_new = true;
     agent_notify(c->agent, AGENT_CONTAINERS_CHANGED);
@@ -370,16 +345,16 @@ static void on_line(void *arg, struct str line)
         on_lost(c, err.text);
         return;
     }
-    container_list_keep_unlisted(&list, &c->list);
+    container_list_keep_unlisted(&list, &c->runtimes.list);
     container_verdicts_apply(c->verdicts, &list);
-    keep_ports(&c->list, &list);
-    vacancies_note(&c->vacancies, c->agent, &c->list, &list);
-    container_list_done(&c->list);
-    c->list = list;
+    keep_ports(&c->runtimes.list, &list);
+    vacancies_note(&c->vacancies, c->agent, &c->runtimes.list, &list);
+    container_list_done(&c->runtimes.list);
+    c->runtimes.list = list;
     c->line_ms = loop_now_ms(c->agent->loop);
     if (list.error.n == 0)
         c->listed_ms = loop_now_ms(c->agent->loop);
-    c->lost[0] = 0;
+    c->runtimes.lost[0] = 0;
     c->is_new = true;
     agent_notify(c->agent, AGENT_CONTAINERS_CHANGED);
 }
@@ -392,48 +367,15 @@ static void load(struct container_services *c)
 
     buf_init(&text, CONTAINER_LIST_BYTES);
     if (file_read(buf_cstr(&c->path), &text, &ignored) == 0 &&
-        container_list_parse(buf_str(&text), &c->list, &ignored) == 0)
+        container_list_parse(buf_str(&text), &c->runtimes.list, &ignored) == 0)
         c->listed_ms = INT64_MAX;
-    container_verdicts_apply(c->verdicts, &c->list); /* releases up to 0.7.0 kept only this list */
-    c->is_consulted = c->list.count > 0;             /* until the rules of the services are known */
+    container_verdicts_apply(c->verdicts,
+                             &c->runtimes.list);  /* releases up to 0.7.0 kept only this list */
+    c->is_consulted = c->runtimes.list.count > 0; /* until the rules of the services are known */
     buf_done(&text);
 }
 
 /* ---- interface ---- */
-
-struct container_services *container_services_new(struct agent_state *a)
-{
-    struct container_services *c = MEM_NEW(struct container_services);
-
-    c->agent = a;
-    c->feed = container_feed_new(
-        &(struct container_feed_options){a->loop, CONTAINER_SOCKET, on_line, on_lost, c});
-    map_init(&c->refusals);
-    buf_init(&c->applied, CONTAINER_LIST_BYTES);
-    buf_init(&c->path, 4096);
-    buf_printf(&c->path, "%s.containers", a->settings.socket_path);
-    c->verdicts = container_verdicts_new(a->files);
-    load(c);
-    return c;
-}
-
-void container_services_free(struct container_services *c)
-{
-    if (!c)
-        return;
-    container_feed_free(c->feed);
-    container_verdicts_free(c->verdicts);
-    vacancies_free(&c->vacancies);
-    container_list_done(&c->list);
-    mem_free(c->known);
-    buf_done(&c->path);
-    buf_done(&c->applied);
-    arena_done(&c->arena);
-    arena_done(&c->former);
-    map_done(&c->refusals);
-    map_done(&c->sharers);
-    mem_free(c);
-}
 
 /* The list of the last review is kept, unless the watcher was lost. */
 static void follow_need(struct container_services *c)
@@ -443,21 +385,19 @@ static void follow_need(struct container_services *c)
     container_feed_want(c->feed, is_needed);
     if (is_needed)
         return;
-    if (*c->lost || !c->has_runtime) {
-        c->is_new |= c->list.count > 0 || *c->lost;
-        container_list_done(&c->list);
+    if (*c->runtimes.lost || !c->has_runtime) {
+        c->is_new |= c->runtimes.list.count > 0 || *c->runtimes.lost;
+        container_list_done(&c->runtimes.list);
     }
-    c->lost[0] = 0;
+    c->runtimes.lost[0] = 0;
     c->listed_ms = 0;
 }
 
-void container_services_review(struct container_services *c, bool has_runtime, uint64_t links)
+static void review(struct runtimes *r, bool has_runtime, uint64_t links)
 {
-    int64_t now_ms;
+    struct container_services *c = CONTAINER(r, struct container_services, runtimes);
+    const int64_t now_ms = loop_now_ms(c->agent->loop);
 
-    if (!c)
-        return;
-    now_ms = loop_now_ms(c->agent->loop);
     if (has_runtime && (!c->has_runtime || links != c->reviewed_links ||
                         now_ms - c->review_began_ms >= REVIEW_PAUSE_MS)) {
         c->review_began_ms = now_ms;
@@ -469,9 +409,11 @@ void container_services_review(struct container_services *c, bool has_runtime, u
     follow_need(c);
 }
 
-void container_services_consult(struct container_services *c, bool is_consulted)
+static void consult(struct runtimes *r, bool is_consulted)
 {
-    if (!c || c->is_consulted == is_consulted)
+    struct container_services *c = CONTAINER(r, struct container_services, runtimes);
+
+    if (c->is_consulted == is_consulted)
         return;
     c->is_consulted = is_consulted;
     c->has_had_application = false;
@@ -490,8 +432,6 @@ void container_services_follow_allocations(struct container_services *c, bool is
 
 void container_services_add(struct container_services *c)
 {
-    if (!c)
-        return;
     c->file_count = c->agent->local.service_count;
     follow_need(c);
     fill(c);
@@ -499,8 +439,6 @@ void container_services_add(struct container_services *c)
 
 void container_services_renew(struct container_services *c)
 {
-    if (!c)
-        return;
     buf_clear(&c->applied);
     c->is_new = true;
 }
@@ -510,16 +448,17 @@ bool container_services_update(struct container_services *c)
     struct buf now;
     bool has_changed;
 
-    if (c && vacancies_sweep(&c->vacancies, c->agent)) {
+    if (vacancies_sweep(&c->vacancies, c->agent)) {
         fill(c);
         return true;
     }
-    if (!c || !c->is_new)
+    if (!c->is_new)
         return false;
     c->is_new = false;
     buf_init(&now, CONTAINER_LIST_BYTES);
     describe(c, &now);
-    has_changed = !str_eq(buf_str(&now), buf_str(&c->applied)) || c->was_lost != (*c->lost != 0);
+    has_changed =
+        !str_eq(buf_str(&now), buf_str(&c->applied)) || c->was_lost != (*c->runtimes.lost != 0);
     buf_done(&now);
     if (has_changed)
         fill(c);
@@ -537,68 +476,34 @@ static bool awaits_rules(const struct container_services *c, const struct contai
     return false;
 }
 
-void container_services_plan(struct container_services *c, struct capture_plan *p)
+static void plan(struct runtimes *r, struct capture_plan *p)
 {
+    struct container_services *c = CONTAINER(r, struct container_services, runtimes);
     size_t room = 1;
 
-    if (!c || !(is_wanted(c) || c->has_had_application) || *c->lost)
+    if (!(is_wanted(c) || c->has_had_application) || *c->runtimes.lost)
         p->starting_count = 0;
-    if (c)
-        c->holds_calls = p->starting_count > 0;
-    if (!c || !c->holds_calls)
+    c->runtimes.holds_calls = p->starting_count > 0;
+    if (!c->runtimes.holds_calls)
         return;
-    for (size_t i = 0; i < c->list.count; i++)
-        room += c->list.items[i].address_count;
+    for (size_t i = 0; i < c->runtimes.list.count; i++)
+        room += c->runtimes.list.items[i].address_count;
     mem_free(c->known);
     p->known = c->known = mem_array(room, sizeof(*c->known));
-    for (size_t i = 0; i < c->list.count; i++) {
-        const struct container *x = &c->list.items[i];
+    for (size_t i = 0; i < c->runtimes.list.count; i++) {
+        const struct container *x = &c->runtimes.list.items[i];
 
         for (size_t k = 0; k < x->address_count && !awaits_rules(c, x); k++)
             c->known[p->known_count++] = x->addresses[k];
     }
 }
 
-int64_t container_services_listed_ms(const struct container_services *c)
+static int64_t listed_ms(struct runtimes *r)
 {
-    return c && (is_wanted(c) || (c->has_had_application && container_services_are_known(c)))
-               ? c->listed_ms
-               : INT64_MAX;
-}
+    struct container_services *c = CONTAINER(r, struct container_services, runtimes);
 
-bool container_services_hold_calls(const struct container_services *c)
-{
-    return c && c->holds_calls;
-}
-
-const struct container_list *container_services_list(const struct container_services *c)
-{
-    return &c->list;
-}
-
-bool container_services_are_known(const struct container_services *c)
-{
-    return !*c->lost && c->list.error.n == 0;
-}
-
-const struct container *container_services_find(const struct container_services *c,
-                                                const struct local_service *s)
-{
-    for (size_t i = 0; c && i < c->list.count; i++) {
-        if (c->list.items[i].host_port == s->port && str_eq(c->list.items[i].id, s->instance))
-            return &c->list.items[i];
-    }
-    return NULL;
-}
-
-struct container_place container_services_place(const struct container_services *c,
-                                                const struct local_service *s)
-{
-    struct container_place place = {container_services_find(c, s), s->app.port, false};
-
-    for (size_t i = 0; c && i < c->list.count && !place.container; i++)
-        place = place_in(&c->list.items[i], s);
-    return place;
+    return is_wanted(c) || (c->has_had_application && runtimes_are_known(r)) ? c->listed_ms
+                                                                             : INT64_MAX;
 }
 
 /* The port in the label of an unjudged container, if it could be a service; else 0. */
@@ -649,7 +554,7 @@ static bool has_service_at(const struct container_services *c, const struct cont
     if (x->has_host_network)
         return is_host_port_in_use(c, port);
     for (size_t i = 0; i < c->agent->local.file_service_count; i++) {
-        if (place_in(x, &c->agent->local.services[i]).port == port)
+        if (container_place_in(x, &c->agent->local.services[i]).port == port)
             return true;
     }
     return false;
@@ -659,9 +564,9 @@ static bool has_service_at(const struct container_services *c, const struct cont
 static const struct container *owner_of_network(const struct container_services *c,
                                                 const struct container *x)
 {
-    for (size_t i = 0; x->network_of.n > 0 && i < c->list.count; i++) {
-        if (str_eq(c->list.items[i].id, x->network_of))
-            return &c->list.items[i];
+    for (size_t i = 0; x->network_of.n > 0 && i < c->runtimes.list.count; i++) {
+        if (str_eq(c->runtimes.list.items[i].id, x->network_of))
+            return &c->runtimes.list.items[i];
     }
     return x;
 }
@@ -675,9 +580,8 @@ static void close_guessed(const struct container_services *c, const struct refus
         mislabelled_add_port(closed, r->guess.ports[i]);
 }
 
-size_t container_services_closed_ports(const struct container_services *c,
-                                       const struct container *x,
-                                       uint16_t out[MISLABELLED_PORTS_MAX])
+static size_t list_closed_ports(const struct container_services *c, const struct container *x,
+                                uint16_t out[MISLABELLED_PORTS_MAX])
 {
     struct mislabelled closed = {0};
     size_t kept = 0;
@@ -693,12 +597,20 @@ size_t container_services_closed_ports(const struct container_services *c,
     return kept;
 }
 
-struct str container_services_why_unlisted(const struct container_services *c)
+static size_t closed_ports(struct runtimes *r, const struct container *x,
+                           uint16_t out[MISLABELLED_PORTS_MAX])
 {
-    if (*c->lost)
+    return list_closed_ports(CONTAINER(r, struct container_services, runtimes), x, out);
+}
+
+static struct str why_unlisted(struct runtimes *r)
+{
+    struct container_services *c = CONTAINER(r, struct container_services, runtimes);
+
+    if (*c->runtimes.lost)
         return STR("weft-containers.socket does not answer");
-    if (c->list.error.n > 0)
-        return c->list.error;
+    if (c->runtimes.list.error.n > 0)
+        return c->runtimes.list.error;
     return c->listed_ms ? STR("neither Docker nor Podman lists it") : STR_NONE;
 }
 
@@ -708,15 +620,15 @@ static void report_unknown(const struct container_services *c, struct problems *
     struct buf text;
 
     buf_init(&text, PROBLEM_TEXT_MAX);
-    if (*c->lost)
+    if (*c->runtimes.lost)
         buf_printf(&text,
                    "the watcher of containers cannot be read (%s), so a new container is not "
                    "guarded and may get the calls or the guard of a former one, and none calls "
                    "with the identity of its service: run systemctl restart "
                    "weft-containers.socket, and see journalctl -u weft-containers",
-                   c->lost);
+                   c->runtimes.lost);
     else
-        buf_add(&text, c->list.error);
+        buf_add(&text, c->runtimes.list.error);
     if (is_wanted(c) || c->has_had_application)
         problems_add(p, PROBLEM_CONTAINERS_UNKNOWN, "%.*s", STR_ARG(buf_str(&text)));
     else
@@ -729,8 +641,7 @@ static void report_refusal(const struct container_services *c, const struct cont
 {
     const struct refusal *r = map_get(&c->refusals, x->id);
     uint16_t ports[MISLABELLED_PORTS_MAX];
-    const size_t count =
-        r && c->agent->settings.capture ? container_services_closed_ports(c, x, ports) : 0;
+    const size_t count = r && c->agent->settings.capture ? list_closed_ports(c, x, ports) : 0;
     struct buf closed;
 
     if (!r || (r->why.n == 0 && count == 0))
@@ -757,16 +668,17 @@ static void note_idle_labels(const struct container_services *c, struct problems
 {
     const struct agent_settings *settings = &c->agent->settings;
 
-    if (settings->container_services.n > 0 && c->list.rootless.n > 0)
+    if (settings->container_services.n > 0 && c->runtimes.list.rootless.n > 0)
         problems_note(p,
                       "labels have no effect on rootless containers, which are neither services "
                       "nor guarded (%.*s): register their ports with weft service add",
-                      STR_ARG(c->list.rootless));
-    for (const struct container *x = c->list.items; x && x < c->list.items + c->list.count; x++) {
+                      STR_ARG(c->runtimes.list.rootless));
+    for (const struct container *x = c->runtimes.list.items;
+         x && x < c->runtimes.list.items + c->runtimes.list.count; x++) {
         uint16_t closed[MISLABELLED_PORTS_MAX];
 
         if (x->labels && !is_wanted(c) &&
-            !(settings->capture && container_services_closed_ports(c, x, closed) > 0)) {
+            !(settings->capture && list_closed_ports(c, x, closed) > 0)) {
             problems_note(p,
                           "the labels of container %.*s have no effect, so it is neither a service "
                           "nor guarded: " IDLE_LABELS_REMEDY,
@@ -785,17 +697,16 @@ static void note_idle_labels(const struct container_services *c, struct problems
 
 void container_services_problems(const struct container_services *c, struct problems *p)
 {
-    if (c)
-        note_idle_labels(c, p);
-    for (size_t i = 0; c && i < c->list.count; i++)
-        report_refusal(c, &c->list.items[i], p);
-    if (!c || !(is_wanted(c) || c->is_consulted))
+    note_idle_labels(c, p);
+    for (size_t i = 0; i < c->runtimes.list.count; i++)
+        report_refusal(c, &c->runtimes.list.items[i], p);
+    if (!(is_wanted(c) || c->is_consulted))
         return;
-    if (!container_services_are_known(c))
+    if (!runtimes_are_known(&c->runtimes))
         report_unknown(c, p);
     for (size_t i = 0; i < c->agent->local.service_count && !c->agent->is_shut_out; i++) {
         const struct local_service *s = &c->agent->local.services[i];
-        const struct container *x = container_services_find(c, s);
+        const struct container *x = runtimes_find(&c->runtimes, s);
 
         if (x && agent_is_refused(c->agent, s) && !map_get(&c->refusals, x->id))
             problems_add(
@@ -804,4 +715,46 @@ void container_services_problems(const struct container_services *c, struct prob
                 "host; correct the cause that weft status shows there, or remove the label",
                 STR_ARG(x->name), STR_ARG(s->ns), STR_ARG(s->name));
     }
+}
+
+/* ---- life cycle ---- */
+
+struct container_services *container_services_new(struct agent_state *a)
+{
+    struct container_services *c = MEM_NEW(struct container_services);
+
+    c->runtimes = (struct runtimes){.consult = consult,
+                                    .review = review,
+                                    .listed_ms = listed_ms,
+                                    .plan = plan,
+                                    .closed_ports = closed_ports,
+                                    .why_unlisted = why_unlisted};
+    a->runtimes = &c->runtimes;
+    c->agent = a;
+    c->feed = container_feed_new(
+        &(struct container_feed_options){a->loop, CONTAINER_SOCKET, on_line, on_lost, c});
+    map_init(&c->refusals);
+    buf_init(&c->applied, CONTAINER_LIST_BYTES);
+    buf_init(&c->path, 4096);
+    buf_printf(&c->path, "%s.containers", a->settings.socket_path);
+    c->verdicts = container_verdicts_new(a->files);
+    load(c);
+    return c;
+}
+
+void container_services_free(struct container_services *c)
+{
+    c->agent->runtimes = NULL;
+    container_feed_free(c->feed);
+    container_verdicts_free(c->verdicts);
+    vacancies_free(&c->vacancies);
+    container_list_done(&c->runtimes.list);
+    mem_free(c->known);
+    buf_done(&c->path);
+    buf_done(&c->applied);
+    arena_done(&c->arena);
+    arena_done(&c->former);
+    map_done(&c->refusals);
+    map_done(&c->sharers);
+    mem_free(c);
 }

@@ -9,11 +9,12 @@
  */
 #pragma once
 
+#include "cmd/agent/config/settings.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/arena.h"
 #include "mesh/schema/envoy_drain.h"
 
-#define LOCAL_ENVOY_RECORD "envoy.json" /* in the agent's state folder */
+#define LOCAL_ENVOY_RECORD OTHER_PROXY_RECORD /* in the agent's state folder */
 /* Beside it: why the command has failed since, if the cause does not pass by itself. */
 #define LOCAL_ENVOY_FAILURE "envoy-failure"
 /* Takes the bootstrap file. Hot restart listens at a socket that every account can reach. With

@@ -4,6 +4,7 @@
 
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/state.h"
+#include "cmd/agent/state/uplink.h"
 #include "cmd/modules/gossip/swim/gossip.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -40,6 +41,7 @@ struct away_host {
 
 struct neighbours {
     struct agent_state *agent;
+    uint16_t port;
     struct gossip *gossip; /* NULL: gossip is off or could not start */
     struct addr address;   /* of this host, as the others know it */
     struct zone_config config;
@@ -240,24 +242,23 @@ static void on_left(void *arg)
 static void start(struct neighbours *n)
 {
     const struct agent_state *a = n->agent;
-    struct gossip_options o = {
-        .loop = a->loop,
-        .listen = {.family = a->self.address.family, .port = (uint16_t)a->settings.gossip_port},
-        .address = a->self.address,
-        .name = str_from(a->member.host_id),
-        .meta = str_sub(str_from(a->member.name), 0, NAME_BYTES),
-        .keyring = n->config.keyring,
-        .timing = swim_timing,
-        .mark = a->settings.marks.own,
-        .inherited = &n->agent->inherited,
-        .changed = on_member_changed,
-        .left = on_left,
-        .arg = n};
+    struct gossip_options o = {.loop = a->loop,
+                               .listen = {.family = a->self.address.family, .port = n->port},
+                               .address = a->self.address,
+                               .name = str_from(a->member.host_id),
+                               .meta = str_sub(str_from(a->member.name), 0, NAME_BYTES),
+                               .keyring = n->config.keyring,
+                               .timing = swim_timing,
+                               .mark = a->settings.marks.own,
+                               .inherited = &n->agent->inherited,
+                               .changed = on_member_changed,
+                               .left = on_left,
+                               .arg = n};
     struct err err;
 
     if (!a->self.address.family || addr_is_loopback(&a->self.address))
         return; /* other hosts cannot reach this one; the timer checks again */
-    o.address.port = (uint16_t)a->settings.gossip_port;
+    o.address.port = n->port;
     o.keyring.label = n->config.label;
     n->gossip = gossip_new(&o, &err);
     key_wipe(&o.keyring, sizeof(o.keyring));
@@ -272,7 +273,7 @@ static void start(struct neighbours *n)
     for (size_t i = 0; i < n->config.seed_count; i++)
         gossip_add_address(n->gossip, &n->config.seeds[i]);
     log_info("watching the hosts of zone \"%.*s\" by gossip port=%u", STR_ARG(n->config.zone),
-             a->settings.gossip_port);
+             n->port);
 }
 
 static void forget_away(struct neighbours *n)
@@ -315,10 +316,10 @@ void neighbours_handle(struct neighbours *n, const struct node *msg)
     struct zone_config config;
     bool is_same;
 
-    if (n->is_leaving || n->agent->settings.gossip_port == 0)
+    if (n->is_leaving || n->port == 0)
         return;
     if (node_is_true(msg, "ask")) {
-        agent_notify(n->agent, AGENT_NEIGHBOURS_CHANGED);
+        neighbours_report(n, false);
         return;
     }
     if (node_get(msg, STR("alive"))) {
@@ -389,20 +390,21 @@ static void run(struct task *t, unsigned notes)
         save(n);
     if (notes & NOTE_TELL) {
         update_proxy(n);
-        agent_notify(n->agent, AGENT_NEIGHBOURS_CHANGED);
+        neighbours_report(n, false);
     }
 }
 
-struct neighbours *neighbours_new(struct agent_state *a)
+struct neighbours *neighbours_new(struct agent_state *a, uint16_t port)
 {
     struct neighbours *n = MEM_NEW(struct neighbours);
 
     n->agent = a;
+    n->port = port;
     map_init(&n->away);
     task_init(&n->task, a->loop, run);
     timer_init(&n->reconcile, &n->task, NOTE_RECONCILE);
     timer_init(&n->save, &n->task, NOTE_SAVE);
-    if (a->settings.gossip_port)
+    if (n->port)
         load(n);
     reconcile(n); /* now, because the predecessor's sockets are closed soon */
     return n;
@@ -445,17 +447,19 @@ static struct str zone_of(struct str text)
     return l.zone.n ? str_sub(text, 0, l.region.n + 1 + l.zone.n) : l.region;
 }
 
-bool neighbours_write_report(const struct neighbours *n, bool is_first, struct buf *out)
+void neighbours_report(const struct neighbours *n, bool is_first)
 {
     const struct agent_state *a = n->agent;
     const struct map_entry *e;
     struct json_writer w;
+    struct buf body;
 
-    if (a->settings.gossip_port == 0)
-        return false;
-    w = message_begin(out, MESSAGE_GOSSIP);
+    if (n->port == 0)
+        return;
+    buf_init(&body, LIMIT_SYNC_FRAME_BYTES);
+    w = message_begin(&body, MESSAGE_GOSSIP);
     if (is_first) {
-        json_uint(&w, "port", a->settings.gossip_port);
+        json_uint(&w, "port", n->port);
         json_str(&w, "zone", zone_of(a->settings.locality));
     }
     json_array(&w, "away");
@@ -463,7 +467,7 @@ bool neighbours_write_report(const struct neighbours *n, bool is_first, struct b
         json_str(&w, NULL, e->key);
     json_end(&w);
     json_end(&w);
-    return true;
+    a->uplink->send(a->uplink, &body);
 }
 
 static void count_states(const struct neighbours *n, size_t counts[SWIM_STATES])

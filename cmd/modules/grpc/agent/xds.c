@@ -235,10 +235,10 @@ static void open_socket(struct xds *x, const char *path, const struct xds_server
         "gRPC programs find no services by xDS: %s; correct that, and restart the agent", err.text);
 }
 
-static int open_address(struct xds *x, const struct xds_server_options *o, struct err *err)
+static int open_address(struct xds *x, const struct addr *at, const struct xds_server_options *o,
+                        struct err *err)
 {
     struct agent_state *a = x->agent;
-    const struct addr *at = &a->settings.xds;
     int fd;
 
     if (!at->family)
@@ -250,7 +250,8 @@ static int open_address(struct xds *x, const struct xds_server_options *o, struc
     return 0;
 }
 
-struct xds *xds_new(struct agent_state *a, const struct certs *certs, struct err *err)
+struct xds *xds_new(struct agent_state *a, const struct certs *certs, const struct addr *at,
+                    struct err *err)
 {
     struct xds *x = MEM_NEW(struct xds);
     const struct xds_server_options o = {.clients = "a gRPC program", .find = find, .arg = x};
@@ -264,7 +265,7 @@ struct xds *xds_new(struct agent_state *a, const struct certs *certs, struct err
     x->files = grpc_files_new(user_folder_beside(a->settings.socket_path, XDS_FILES, &paths));
     open_socket(x, user_folder_beside(a->settings.socket_path, XDS_SOCKET, &paths), &o);
     arena_done(&paths);
-    if (open_address(x, &o, err)) {
+    if (open_address(x, at, &o, err)) {
         xds_free(x);
         return NULL;
     }

@@ -1,18 +1,19 @@
 /* xDS for the gRPC programs of this host, by which they find services, balance load and get
  * certificates without a proxy.
  *
- * Flow:      agent.c reports new rules and endpoints. The xDS server requests resources, which are
+ * Flow:      module.c reports new rules and endpoints. The xDS server requests resources, which are
  *            built from the snapshot.
  * Access:    every local program may connect. It gets the rules of its service
  *            (mesh/schema/caller_key.h), by the user at the other end of the socket. Only the user
  *            of a service with direct_grpc gets keys (grpc_files.h).
- * Ownership: the agent owns it.
+ * Ownership: it is the state of the module.
  * Threads:   the control thread.
  */
 #pragma once
 
 #include "mesh/base/err.h"
 
+struct addr;
 struct agent_state;
 struct buf;
 struct certs;
@@ -22,7 +23,9 @@ struct xds;
 #define XDS_SOCKET "xds.sock" /* in the folder of the agent's socket */
 #define XDS_FILES  "grpc"     /* likewise */
 
-struct xds *xds_new(struct agent_state *a, const struct certs *certs, struct err *err) MUST_USE;
+/* It also listens at `at`, unless that has no family. */
+struct xds *xds_new(struct agent_state *a, const struct certs *certs, const struct addr *at,
+                    struct err *err) MUST_USE;
 void xds_free(struct xds *x); /* NULL is fine, here and below */
 
 void xds_follow(struct xds *x); /* the snapshot has changed */

@@ -1,5 +1,7 @@
 #include "cmd/modules/sites/agent/site_backends.h"
 
+#include "cmd/agent/ports/app_ports.h"
+#include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/kinds/site.h"
 #include "mesh/os/dial.h"
@@ -23,7 +25,7 @@ struct backend {
 
 struct site_backends {
     struct agent_state *agent;
-    void (*on_change)(struct agent *a);
+    const struct app_ports *app_ports;
     struct task task;
     struct timer timer;
     struct map by_host; /* -> struct backend */
@@ -138,16 +140,16 @@ static void run(struct task *t, unsigned notes)
     if (next_ms < INT64_MAX)
         timer_in(&all->timer, next_ms - now_ms);
     if (notes & NOTE_CHANGE)
-        all->on_change(s->owner);
+        agent_notify(all->agent, AGENT_STATUS_CHANGED);
 }
 
-struct site_backends *site_backends_new(struct agent_state *s, void (*on_change)(struct agent *a))
+struct site_backends *site_backends_new(const struct agent_parts *a)
 {
     struct site_backends *all = MEM_NEW(struct site_backends);
 
-    all->agent = s;
-    all->on_change = on_change;
-    task_init(&all->task, s->loop, run);
+    all->agent = a->state;
+    all->app_ports = a->app_ports;
+    task_init(&all->task, a->state->loop, run);
     timer_init(&all->timer, &all->task, NOTE_DUE);
     return all;
 }
@@ -156,8 +158,6 @@ void site_backends_free(struct site_backends *all)
 {
     const struct map_entry *e;
 
-    if (!all)
-        return;
     for (size_t i = 0; (e = map_each(&all->by_host, &i));)
         backend_free(e->value);
     map_done(&all->by_host);
@@ -168,18 +168,32 @@ void site_backends_free(struct site_backends *all)
 
 void site_backends_follow(struct site_backends *all)
 {
-    if (all)
-        task_wake(&all->task, NOTE_FOLLOW);
+    task_wake(&all->task, NOTE_FOLLOW);
 }
 
-void site_backends_list(const struct site_backends *all, bool is_open, struct buf *out)
+static void list_backends(const struct site_backends *all, bool is_open, struct buf *out)
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; all && (e = map_each(&all->by_host, &i));) {
+    for (size_t i = 0; (e = map_each(&all->by_host, &i));) {
         const struct backend *b = e->value;
 
         if (b->state != UNKNOWN && (b->state != CLOSED) == is_open)
             buf_printf(out, "%.*s ", STR_ARG(e->key));
     }
+}
+
+void site_backends_write(const struct site_backends *all, struct json_writer *w)
+{
+    struct buf words;
+
+    buf_init(&words, LIMIT_OBJECT_BYTES);
+    list_backends(all, true, &words);
+    json_str_if(w, "openBackends", buf_str(&words));
+    buf_clear(&words);
+    list_backends(all, false, &words);
+    for (size_t i = 0; i < all->app_ports->closed_count; i++)
+        buf_printf(&words, "%u ", all->app_ports->closed[i]);
+    json_str_if(w, "closedBackends", buf_str(&words));
+    buf_done(&words);
 }

@@ -8,15 +8,14 @@
  */
 #pragma once
 
-#include "cmd/agent/state/state.h"
+#include "cmd/agent/local/parts.h"
 
 struct site_backends;
 
-/* `on_change` is called from the loop when a result has changed. */
-struct site_backends *site_backends_new(struct agent_state *s, void (*on_change)(struct agent *a));
-void site_backends_free(struct site_backends *all); /* NULL is fine */
-/* Read the snapshot again in the next turn. NULL is fine. */
+struct site_backends *site_backends_new(const struct agent_parts *a);
+void site_backends_free(struct site_backends *all);
+/* Read the snapshot again in the next turn. */
 void site_backends_follow(struct site_backends *all);
-/* Append the host name, and a space, of each backend that accepts connections (`is_open`) or that
- * does not. NULL is fine. */
-void site_backends_list(const struct site_backends *all, bool is_open, struct buf *out);
+/* Tell the server which backends accept connections, and at which ports of services nothing
+ * listens. */
+void site_backends_write(const struct site_backends *all, struct json_writer *w);

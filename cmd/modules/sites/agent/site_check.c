@@ -10,6 +10,16 @@
  * passed last, and those of the oldest sites. */
 #define NAMES_MAX 4u
 
+struct site_check {
+    bool is_bypassed; /* the last check has passed, but with no site's name */
+    /* of the check that is under way */
+    struct health_check form;
+    char name[CHECK_HOST_BYTES];
+    size_t form_count, site_count;
+    unsigned first_status;
+    char first_failure[600];
+};
+
 /* An empty name stands for the check as written. */
 struct forms {
     struct str names[NAMES_MAX + 2];
@@ -22,7 +32,7 @@ static void add_site(struct forms *f, struct str name)
         if (str_eq(f->names[i], name))
             return;
     }
-    if (name.n > 0 && name.n < SITE_CHECK_NAME_BYTES && f->count < NAMES_MAX)
+    if (name.n > 0 && name.n < CHECK_HOST_BYTES && f->count < NAMES_MAX)
         f->names[f->count++] = name;
 }
 
@@ -53,10 +63,12 @@ static bool is_for_visitors(const struct local_service *s, const struct health_c
     return (c->kind == CHECK_HTTP || c->kind == CHECK_HTTPS) && addr_eq(&c->at, &s->app);
 }
 
-const struct health_check *site_check_form(struct site_check *x, const struct agent_state *a,
-                                           const struct local_service *s,
-                                           const struct health_check *c)
+static const struct health_check *find_form(struct adapted_check *check,
+                                            const struct agent_state *a,
+                                            const struct local_service *s,
+                                            const struct health_check *c)
 {
+    struct site_check *x = check->own;
     struct forms f = {.count = 1};
     struct site_routes routes;
     struct arena arena;
@@ -64,12 +76,12 @@ const struct health_check *site_check_form(struct site_check *x, const struct ag
     arena_init(&arena);
     if (is_for_visitors(s, c)) {
         site_routes_read(&a->held, s, &arena, &routes);
-        f = list_forms(&routes, c->host, str_from(x->passed));
+        f = list_forms(&routes, c->host, str_from(check->passed));
     }
     x->form_count = f.count;
     x->site_count = f.site_count;
-    x->index = x->index < f.count ? x->index : 0; /* a site may have gone */
-    str_fit(x->name, sizeof(x->name), f.names[x->index]);
+    check->index = check->index < f.count ? check->index : 0; /* a site may have gone */
+    str_fit(x->name, sizeof(x->name), f.names[check->index]);
     arena_done(&arena);
     if (!*x->name)
         return c;
@@ -79,34 +91,41 @@ const struct health_check *site_check_form(struct site_check *x, const struct ag
     return &x->form;
 }
 
-enum site_check_step site_check_record(struct site_check *x, unsigned status, const char **failure)
+static enum check_step record(struct adapted_check *check, unsigned status, const char **failure)
 {
-    const size_t index = x->index;
+    struct site_check *x = check->own;
+    const size_t index = check->index;
 
+    assert(x);
     if (*failure && index == 0) {
         x->first_status = status;
         (void)snprintf(x->first_failure, sizeof(x->first_failure), "%s%s%s", *failure,
                        *x->name && status ? " for https://" : "", status ? x->name : "");
     }
     if (*failure && status && index + 1 < x->form_count) {
-        x->index++;
-        return SITE_CHECK_REPEAT;
+        check->index++;
+        return CHECK_STEP_REPEAT;
     }
-    x->index = 0;
+    check->index = 0;
     if (*failure || (index > 0 && !*x->name && status >= 300 && x->first_status >= 500))
         *failure = x->first_failure;
     x->is_bypassed = !*failure && x->site_count > 0 && index >= x->site_count;
-    if (*failure || strcmp(x->passed, x->name) == 0)
-        return SITE_CHECK_DONE;
-    str_fit(x->passed, sizeof(x->passed), str_from(x->name));
-    return SITE_CHECK_RENAMED;
+    if (*failure || strcmp(check->passed, x->name) == 0)
+        return CHECK_STEP_DONE;
+    str_fit(check->passed, sizeof(check->passed), str_from(x->name));
+    return CHECK_STEP_RENAMED;
 }
 
-void site_check_problems(const struct site_check *x, struct str name, struct problems *p)
+static void add_problems(const struct adapted_check *check, struct str name, struct problems *p)
 {
+    const struct site_check *x = check->own;
+
     if (x->is_bypassed)
         problems_note(p,
                       "service %.*s passes its health check only without the name of its site: %s; "
                       "correct the program, or set check_host",
                       STR_ARG(name), x->first_failure);
 }
+
+const struct check_adapter site_check_adapter = {sizeof(struct site_check), find_form, record,
+                                                 add_problems};

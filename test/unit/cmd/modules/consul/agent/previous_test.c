@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 
 #include "cmd/agent/disk/state_file.h"
+#include "cmd/modules/consul/agent/settings.h"
 #include "mesh/os/file.h"
 #include "test/test.h"
 
@@ -43,13 +44,14 @@ static void fleet_open(struct fleet *f)
     struct err err;
     const int fd = serve_listen_tcp(&(struct addr){.family = 4, .ip = {127, 0, 0, 1}}, &err);
 
-    *f = (struct fleet){.state.loop = loop_new(&err),
-                        .state.settings.consul_merge = true,
-                        .dir = "/tmp/weft-consul-XXXXXX"};
+    *f = (struct fleet){.state.loop = loop_new(&err), .dir = "/tmp/weft-consul-XXXXXX"};
     CHECK(mkdtemp(f->dir));
+    CHECK_INT(agent_settings_parse(f->dir, f->dir, "s", NULL, &f->state.settings, &err), 0);
+    consul_settings(&f->state.settings)->merges = true;
     f->state.files = state_dir_new(f->dir);
     CHECK(fd >= 0 && getsockname(fd, (struct sockaddr *)&at, &size) == 0);
-    CHECK(addr_from_sockaddr((struct sockaddr *)&at, &f->state.settings.consul_previous));
+    CHECK(
+        addr_from_sockaddr((struct sockaddr *)&at, &consul_settings(&f->state.settings)->previous));
     f->consul = serve_new(f->state.loop, fd, &o, &err);
     f->reader = consul_reader_new(&f->state);
 }
@@ -61,6 +63,7 @@ static void fleet_close(struct fleet *f)
     loop_turn(f->state.loop, 0);
     loop_free(f->state.loop);
     state_dir_free(f->state.files);
+    agent_settings_done(&f->state.settings);
     CHECK_INT(file_remove_tree(f->dir, &(struct err){0}), 0);
 }
 
@@ -147,7 +150,8 @@ TEST(a_write_of_a_container_is_not_relayed)
     struct fleet f;
 
     fleet_open(&f);
-    memset(f.state.settings.consul_previous.ip, 0, 4); /* still the mock, but not as loopback */
+    memset(consul_settings(&f.state.settings)->previous.ip, 0,
+           4); /* still the mock, but not as loopback */
     r = request_of(&f, container, "/v1/kv/a");
     r->method = STR("PUT");
     CHECK(!consul_reader_relay(f.reader, r));

@@ -37,7 +37,7 @@ static void on_event(struct agent *a, enum agent_event event)
 {
     struct host *h = (struct host *)a;
 
-    if (event == AGENT_CONSUL_CHANGED)
+    if (event == AGENT_SOURCE_CHANGED)
         h->applied += consul_offer_update(h->offer, h->registry, &no_containers);
 }
 

@@ -14,10 +14,6 @@
 #include "cmd/modules/docker/agent/container_list.h"
 #include "mesh/schema/model.h"
 
-/* Limit (Capture): Closed ports of a container whose labels cannot be used.
- * If exceeded: Further published ports stay open, and `weft status` lists the closed ones. */
-#define MISLABELLED_PORTS_MAX 64u
-
 struct mislabelled {
     struct local_service meant;            /* only its namespace, name and labels; may be unnamed */
     uint16_t ports[MISLABELLED_PORTS_MAX]; /* of the container: its label's, and published ones */

@@ -1,5 +1,5 @@
 /* What a container with unusable labels has meant, and whether that would be guarded. */
-#include "cmd/agent/containers/mislabelled.h"
+#include "cmd/modules/docker/agent/mislabelled.h"
 
 #include "test/unit/fixtures/compile_docs.h"
 

@@ -1,4 +1,4 @@
-#include "cmd/agent/config/identity_keys.h"
+#include "cmd/modules/workload/agent/identity_keys.h"
 
 #include "cmd/modules/workload/common/service_jwt.h"
 #include "mesh/schema/identity.h"

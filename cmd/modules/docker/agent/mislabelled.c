@@ -1,4 +1,4 @@
-#include "cmd/agent/containers/mislabelled.h"
+#include "cmd/modules/docker/agent/mislabelled.h"
 
 #include "mesh/base/bounded.h"
 #include "mesh/catalog/catalog.h"
