@@ -187,23 +187,38 @@ static const struct member *find_wider_redirect(struct deriving *x, const struct
     return NULL;
 }
 
-/* A host with routes of its own does not fall back to those of a wildcard, except for the redirect
- * to HTTPS of the Gateway's namespace. */
-static void add_fallback(struct deriving *x, struct host *h)
+static bool is_served_by_https(struct deriving *x, const struct host *h)
 {
-    const struct gwapi_listener *l = listener_at(h->gateway, h->listener);
-    const struct member *redirect =
-        l && l->protocol == GWAPI_HTTP && h->first && !h->redirect.fallback
-            ? find_wider_redirect(x, h)
-            : NULL;
+    const struct gwapi_listener *l;
+
+    for (size_t i = 0; (l = listener_at(h->gateway, i)); i++) {
+        if (l->protocol == GWAPI_HTTPS && find_host(x, listener_host_named(h->gateway, i, h->name)))
+            return true;
+    }
+    return false;
+}
+
+/* Does a rule for all paths take every request in plaintext? */
+static bool takes_all_plaintext(const struct http_rule_match *m)
+{
+    const bool names_scheme = m->headers_count == 1 &&
+                              str_eq(m->headers->key, STR("x-forwarded-proto")) &&
+                              str_eq(m->headers->value.text, STR("http"));
+
+    return m->method.kind == MATCH_ANY && m->query_params_count == 0 &&
+           (m->headers_count == 0 || names_scheme);
+}
+
+/* Note the routes that take requests from a wider host's redirect without having asked for them.
+ * Returns whether none is left for it. */
+static bool note_bypasses(const struct host *h, const struct member *redirect)
+{
     bool takes_all = false;
 
-    if (!redirect)
-        return;
     for (const struct member *m = h->first; m; m = m->next) {
         const struct virtual_service *vs = m->rules->object->spec;
 
-        for (size_t i = 0; i < vs->http_count; i++) {
+        for (size_t i = 0; !m->needs_https && i < vs->http_count; i++) {
             const struct http_rule_match *match = vs->http[i].match;
 
             if (!m->names_listener && !vs->http[i].redirect)
@@ -213,7 +228,27 @@ static void add_fallback(struct deriving *x, struct host *h)
                          match->headers_count + match->query_params_count == 0;
         }
     }
-    if (!takes_all)
+    return takes_all;
+}
+
+/* The redirect to HTTPS of the Gateway's namespace also applies to the hosts under its wildcard.
+ * Where HTTPS serves the host, it goes before other namespaces' routes that name no listener. */
+static void apply_redirect(struct deriving *x, struct host *h)
+{
+    const struct gwapi_listener *l = listener_at(h->gateway, h->listener);
+    const struct member *redirect = &h->redirect;
+    bool is_forced;
+
+    if (!l || l->protocol != GWAPI_HTTP || !h->first)
+        return;
+    if (!redirect->fallback)
+        redirect = find_wider_redirect(x, h);
+    if (!redirect)
+        return;
+    is_forced = takes_all_plaintext(redirect->fallback->match) && is_served_by_https(x, h);
+    for (struct member *m = h->first; is_forced && m; m = m->next)
+        m->needs_https = !m->names_listener && !str_eq(m->route->object->meta.ns, h->ns);
+    if (redirect != &h->redirect && !note_bypasses(h, redirect))
         add_member(x, h, *redirect);
 }
 
@@ -308,7 +343,7 @@ void hosts_collect(struct deriving *x)
             attach(x, d->sources[i], &route->parents[k]);
     }
     for (size_t i = 0; (e = map_each(&x->hosts, &i));) {
-        add_fallback(x, e->value);
+        apply_redirect(x, e->value);
         add_documents(x, e->value);
     }
 }

@@ -157,20 +157,20 @@ bool output_is_https_redirect(const struct host *h, const struct http_rule *rule
            (to->authority.n == 0 || str_eq_nocase(to->authority, h->name));
 }
 
-/* What came to a trusted proxy by HTTPS would come back in the same way, without end. */
-static void require_plaintext(struct arena *a, struct http_rule_match *m)
+/* A match that names the scheme itself stays as it is. */
+static void require_scheme(struct arena *a, struct http_rule_match *m, struct str scheme)
 {
-    const struct named_match plain = {STR("x-forwarded-proto"),
-                                      {.kind = MATCH_EXACT, .text = STR("http")}};
+    const struct named_match added = {STR("x-forwarded-proto"),
+                                      {.kind = MATCH_EXACT, .text = scheme}};
     const size_t room = m->headers_count + 1;
     struct named_match *headers = ARENA_ARRAY(a, room, struct named_match);
 
     for (size_t i = 0; i < m->headers_count; i++) {
-        if (str_eq(m->headers[i].key, plain.key))
+        if (str_eq(m->headers[i].key, added.key))
             return;
         headers[i] = m->headers[i];
     }
-    NEXT_SLOT(headers, m->headers_count, room) = plain;
+    NEXT_SLOT(headers, m->headers_count, room) = added;
     m->headers = headers;
 }
 
@@ -181,12 +181,14 @@ static struct http_rule rule_for_member(struct arena *a, const struct host *h,
     const bool may_loop = l && l->protocol == GWAPI_HTTP && output_is_https_redirect(h, r->rule);
     struct http_rule rule = *r->rule;
 
-    if (r->member->port == 0 && !may_loop)
+    if (r->member->port == 0 && !may_loop && !r->member->needs_https)
         return rule;
     rule.match = arena_copy(a, rule.match, sizeof(*rule.match));
     rule.match->port = r->member->port;
-    if (may_loop)
-        require_plaintext(a, rule.match);
+    if (may_loop) /* what came to a trusted proxy by HTTPS would come back in the same way */
+        require_scheme(a, rule.match, STR("http"));
+    else if (r->member->needs_https) /* from a trusted proxy that ends TLS */
+        require_scheme(a, rule.match, STR("https"));
     return rule;
 }
 
@@ -317,6 +319,7 @@ struct decoded *output_virtual_service(struct deriving *x, const struct host *h)
         key_number(x, list_of(h, m));
         key_number(x, m->port);
         key_number(x, m->fallback != NULL);
+        key_number(x, m->needs_https);
     }
     c = decoded_find(x);
     if (c)

@@ -51,6 +51,7 @@ struct member {
     struct decoded *rules;
     uint32_t port;       /* of a Service; 0: all */
     bool names_listener; /* by sectionName or port */
+    bool needs_https;    /* it leaves plaintext requests to the redirect of the Gateway's owner */
     /* Of a wider host's route: the only rule that counts here, after all others. Else NULL. */
     const struct http_rule *fallback;
     struct member *next;

@@ -6,7 +6,7 @@ import time
 
 import pytest
 from conftest import APP
-from fixtures.gateway_routes import GROUP, document, gateway, listener, route, rule, service
+from fixtures.gateway_routes import GROUP, document, gateway, listener, reference, route, rule, service
 from mesh import PYTHON, Mesh, wait_until
 from sites import self_signed
 
@@ -176,6 +176,24 @@ def shown(m, name):
 def credential(m, ns, name, hosts, **more):
     self_signed(m.control, name, *hosts.split())
     return weft(m, "credential", "create", name, "-n", ns, "--cert", f"{name}.pem", "--key", f"{name}.key", **more)
+
+
+@pytest.mark.with_envoy
+def test_the_redirect_of_the_platform_goes_before_the_route_of_a_team(m):
+    credential(m, "infra", "all", "*.test")
+    teams = {"allowedRoutes": {"namespaces": {"from": "All"}}}
+    secure = listener(443, "HTTPS", tls={"certificateRefs": [{"name": "all"}]}, **teams)
+    apply(m, gateway(SHARED, listener(**teams), secure))
+    apply(m, route("shop/site", SHARED, "shop.test"), team="shop")
+    expect(m, "shop.test", "/", "shop")
+    moved = {"filters": [{"type": "RequestRedirect", "requestRedirect": {"scheme": "https"}}]}
+    apply(m, route("infra/moved", reference(SHARED, sectionName="p80"), "", moved))
+    expect(m, "shop.test", "/", 302)
+    assert "warning" not in apply(m, route("bank/site", SHARED, "bank.test"), team="bank")
+    flags = ("-kL", "-w", " %{url_effective}", "-H", "x-forwarded-proto: https", "--connect-to", f"::{m['edge'].ip4}:")
+    assert m.control.curl(*flags, "http://bank.test/").stdout.endswith(" https://bank.test/")
+    apply(m, route("bank/site", reference(SHARED, sectionName="p80"), "bank.test"), team="bank")
+    expect(m, "bank.test", "/", "bank")
 
 
 @pytest.mark.with_envoy

@@ -122,8 +122,14 @@ TEST(a_redirect_to_https_neither_loops_nor_leaves_out_the_hosts_of_teams)
 #define TO_HTTPS(ns, head) MOVED(ns, head, "", "scheme: https")
 #define PART(host)                                                                                 \
     EDGE(OPEN_HTTP) ROUTE_OF("HTTPRoute", "shop", "r", AT_EDGE HOST(host), MATCH("method: GET"))
-#define PLAIN      "x-forwarded-proto:{exact:http}"
-#define FALLS_BACK "shop.r.0|}]},{name:infra.moved.0|" PLAIN
+#define PLAIN     "x-forwarded-proto:{exact:http}"
+#define ENCRYPTED "x-forwarded-proto:{exact:https}"
+#define TWO_PORTS EDGE(OPEN_HTTP LISTENER("s", "443", "HTTPS", WITH_CERT ", " FOR_ALL))
+#define FORCED(head, rule)                                                                         \
+    ROUTE_OF("HTTPRoute", "infra", "moved", AT_SECTION("http") head,                               \
+             "{" rule "filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]}")
+#define TEAM(ns, at) TWO_PORTS ROUTE(ns, "r", at HOST("a.test"))
+#define FALLS_BACK   "shop.r.0|}]},{name:infra.moved.0|" PLAIN
     static const struct row rows[] = {
         {EDGE(OPEN_HTTP) TO_HTTPS("shop", ""), PLAIN},
         {EDGE(OPEN_HTTP) MOVED("shop", HOST("a.test"), "", "scheme: https, hostname: a.test"),
@@ -143,7 +149,14 @@ TEST(a_redirect_to_https_neither_loops_nor_leaves_out_the_hosts_of_teams)
         {PART("a.other") TO_HTTPS("infra", HOST("*.test")), "!}]},{name:infra.moved.0"},
         {PART("a.test") TO_HTTPS("blog", ""), "!}]},{name:blog.moved.0"},
         {EDGE(OPEN_HTTP) ROUTE("shop", "r", AT_EDGE HOST("a.test")) TO_HTTPS("infra", ""),
-         "!}]},{name:infra.moved.0"},
+         "!}]},{name:infra.moved.0|!" ENCRYPTED},
+        {TEAM("shop", AT_EDGE) FORCED("", ""), ENCRYPTED "|}]},{name:infra.moved.0"},
+        {TEAM("shop", AT_EDGE) FORCED(HOST("a.test"), ""), ENCRYPTED},
+        {TEAM("shop", AT_EDGE) FORCED("", "matches: [{method: GET}], "), "!" ENCRYPTED},
+        {TEAM("shop", AT_SECTION("http")) ROUTE("shop", "s", AT_SECTION("s") HOST("a.test"))
+             FORCED("", ""),
+         "!" ENCRYPTED},
+        {TEAM("infra", AT_EDGE) FORCED("", ""), "!" ENCRYPTED},
     };
 
     check_rows(rows, COUNT(rows));
