@@ -15,6 +15,7 @@
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/trust_domains.h"
 #include "mesh/schema/container_port.h"
+#include "mesh/snapshot/peer_pattern.h"
 
 /* In a policy, this name stands for the mesh's own trust domain. */
 
@@ -420,4 +421,32 @@ void compile_authorization(struct compiler *b, const struct local_service *s, st
     l->policies = ARENA_ARRAY(&l->part.arena, count, struct policy_set);
     memcpy(l->policies, sets, count * sizeof(*sets));
     l->policy_count = count;
+}
+
+/* ---- callers that a policy refuses ---- */
+
+struct caller_search {
+    struct set_builder f;
+    struct str identity;
+    bool is_found;
+};
+
+static void note_caller(void *arg, enum attribute a, struct str value, const struct node *at)
+{
+    struct caller_search *x = arg;
+    struct str name = usual_spelling(x->f.a, a, value);
+    struct pattern p;
+
+    (void)at;
+    (void)next_alias(&x->f, a, name, 0, &name); /* else it has no other name */
+    p = pattern_of(&x->f, a, name);
+    x->is_found |= peer_pattern_has(&p, a, x->identity);
+}
+
+bool compile_refuses_caller(struct compiler *b, const struct object *policy, struct str identity)
+{
+    struct caller_search x = {{.b = b, .a = &b->tmp, .from = policy}, identity, false};
+
+    authorization_each_value_that(&policy->meta, policy->spec, true, note_caller, &x);
+    return x.is_found;
 }

@@ -2,14 +2,28 @@
  *
  * Such a rule applies if it selects any gateway of the host, whichever service the host calls as.
  * It replaces only the TLS settings of the service's other rules.
+ *
+ * Errors:    calls fail if that TLS would show one gateway's certificate for another, or hide a
+ *            gateway from a policy of the whole mesh. Hosts and documents come in any order, so
+ *            weft apply cannot always refuse these.
  */
 #pragma once
 
 #include "mesh/base/multimap.h"
 #include "mesh/compile/parts.h"
 
-/* Add the rules that apply on this host to `rules`, by their host. */
-void backend_tls_find_rules(struct compiler *b, struct multimap *rules);
-/* Return the one of a service's rules that applies to the port, or NULL. */
-const struct object *backend_tls_choose(struct multimap_list rules, const struct service *s,
-                                        const struct service_port *port);
+struct backend_rules {
+    struct multimap by_host;     /* those that apply on this host; the caller frees it */
+    const struct object *denial; /* a policy for all workloads that refuses one of its gateways */
+};
+
+struct backend_choice {
+    const struct object *rule; /* NULL: none applies */
+    struct str obstacle;       /* why calls must fail, with the remedy; empty: they need not */
+};
+
+struct backend_rules backend_tls_find_rules(struct compiler *b);
+/* `has_agents`: policies apply to some of the service's workloads. */
+struct backend_choice backend_tls_choose(struct compiler *b, const struct backend_rules *all,
+                                         const struct service *s, const struct service_port *port,
+                                         bool has_agents);

@@ -264,7 +264,8 @@ struct member {
     struct workload **workloads;
     size_t workload_count, cap;
     struct policy policy;
-    struct multimap_list backend_rules;
+    bool has_agents;
+    const struct backend_rules *backend_rules;
 };
 
 /* An agent would take the PROXY protocol's header, which stands before everything else, for broken TLS or a broken request;
@@ -284,7 +285,8 @@ static void warn_header(struct compiler *b, const struct cluster *c)
     }
 }
 
-/* Credentials and answers of nameservers are left out. So is a PROXY header, of which each compile has to warn. */
+/* Credentials and answers of nameservers are left out. So are a PROXY header and a BackendTLSPolicy, of which each
+ * compile may have to warn. */
 static uint64_t cluster_inputs(struct compiler *b, const struct member *m, const struct service_port *port, struct str name,
                                const struct blocks *blocks)
 {
@@ -301,11 +303,9 @@ static uint64_t cluster_inputs(struct compiler *b, const struct member *m, const
     inputs_number(in, m->policy.document_count);
     for (size_t i = 0; i < m->policy.document_count; i++)
         inputs_digest(in, m->policy.documents[i]->digest);
-    if (blocks->backend_rule)
-        inputs_digest(in, blocks->backend_rule->digest);
     for (size_t i = 0; i < m->workload_count; i++)
         inputs_digest(in, m->workloads[i]->dns_name.n ? 0 : m->workloads[i]->digest);
-    if (blocks->proxy || (blocks->tls && blocks->tls->credential_name.n))
+    if (blocks->proxy || blocks->backend_rule || (blocks->tls && blocks->tls->credential_name.n))
         inputs_unknown(in);
     return inputs_end(in);
 }
@@ -340,18 +340,28 @@ static void fill_cluster(struct compiler *b, struct cluster *c, const struct mem
     }
 }
 
+/* Without authorities, no server is accepted. The code of the finding makes it a problem of the host. */
+static void refuse_backend(struct compiler *b, struct cluster *c, struct str why)
+{
+    c->origination->material = (struct tls_material){0};
+    c->origination->skip_verify = false;
+    findings_add(b->f, FIND_NOT_PERMITTED, SEVERITY_WARNING, "calls under the BackendTLSPolicy of %.*s fail: %.*s",
+                 STR_ARG(c->service_fqdn), STR_ARG(why));
+}
+
 static void service_cluster(struct compiler *b, const struct member *m,
                             const struct service_port *port, const struct subset *subset)
 {
     const struct service *s = m->service;
     struct str name = compile_cluster_name(&b->tmp, port->number, subset ? subset->name : STR_NONE, arena_lower(&b->tmp, s->fqdn));
+    const struct backend_choice backend = backend_tls_choose(b, m->backend_rules, s, port, m->has_agents);
     struct blocks blocks = {0};
     struct cluster *c;
     uint64_t inputs;
 
     merge_traffic_policy(m->policy.top, port->number, &blocks);
     merge_traffic_policy(subset ? subset->traffic_policy : NULL, port->number, &blocks);
-    blocks.backend_rule = backend_tls_choose(m->backend_rules, s, port);
+    blocks.backend_rule = backend.rule;
     if (blocks.backend_rule)
         blocks.tls = ((const struct destination_rule *)blocks.backend_rule->spec)->traffic_policy->tls;
     inputs = cluster_inputs(b, m, port, name, &blocks);
@@ -360,6 +370,8 @@ static void service_cluster(struct compiler *b, const struct member *m,
         c = compile_new_cluster(b, name, s->is_original_dst || s->is_named ? CLUSTER_ORIGINAL_DST : CLUSTER_ENDPOINTS);
         c->part.inputs = inputs;
         fill_cluster(b, c, m, port, subset, &blocks);
+        if (backend.obstacle.n > 0)
+            refuse_backend(b, c, backend.obstacle);
     }
     snapshot_add_cluster(b->out, c);
 }
@@ -427,31 +439,30 @@ static struct member *find_members(struct compiler *b, struct map *by_key)
         m->workloads = compile_room(&b->tmp, m->workloads, m->workload_count, &m->cap,
                                     sizeof(struct workload *));
         m->workloads[m->workload_count++] = b->c->workloads[i];
+        m->has_agents |= b->c->workloads[i]->is_mesh || b->c->workloads[i]->host_id.n > 0;
     }
     return members;
 }
 
 void compile_clusters(struct compiler *b)
 {
-    struct multimap backend_rules = {0};
+    struct backend_rules backend_rules = backend_tls_find_rules(b);
     struct map by_key;
     struct member *members;
     struct cluster *passthrough = compile_new_cluster(b, STR("PassthroughCluster"), CLUSTER_ORIGINAL_DST);
 
     map_init(&by_key);
     members = find_members(b, &by_key);
-    backend_tls_find_rules(b, &backend_rules);
     for (size_t i = 0; i < b->service_count; i++) {
         struct member *m = &members[i];
 
         if (!compile_is_subscribed(b, m->service))
             continue;
         compile_find_policy(b, m->service, b->ns, &m->policy);
-        if (backend_rules.lists.count > 0)
-            m->backend_rules = multimap_get(&backend_rules, arena_lower(&b->tmp, m->service->fqdn));
+        m->backend_rules = &backend_rules;
         clusters_of(b, m);
     }
-    multimap_done(&backend_rules);
+    multimap_done(&backend_rules.by_host);
     map_done(&by_key);
     passthrough_networks(b);
     passthrough->protocol = APP_TCP;
