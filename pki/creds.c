@@ -4,12 +4,18 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/addr.h"
+#include "mesh/base/arena.h"
+#include "mesh/base/ascii.h"
+#include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/schema/cert_parts.h"
 #include "pki/cert.h"
 #include "pki/crl.h"
 #include "pki/key.h"
 #include "pki/x509.h"
+
+#define DNS_NAME_BYTES 255u
 
 struct creds {
     atomic_uint refs;
@@ -18,6 +24,8 @@ struct creds {
         struct cert_chain *chain; /* NULL for a client that only verifies */
         struct key *key;
     } shown[CREDS_SHOWN_MAX];
+    struct map by_name;       /* of several: a DNS name in lower case -> the bits of those that have it */
+    struct arena arena;       /* of these bits */
     struct cert_chain *roots; /* NULL when nobody is verified */
     struct crl *crl; /* NULL: nobody is asked for */
     uint8_t trust[HASH_BYTES];
@@ -86,6 +94,22 @@ static int parse_trust(struct creds *c, const struct creds_texts *t, struct err 
     return 0;
 }
 
+static void index_names(struct creds *c, size_t i)
+{
+    const struct x509 *leaf = cert_at(c->shown[i].chain, 0);
+
+    for (struct str rest = leaf ? leaf->names : STR_NONE, name; x509_next_name(&rest, X509_NAME_IS_DNS, &name);) {
+        const struct str lower = arena_lower(&c->arena, name);
+        uint64_t *bits = map_get(&c->by_name, lower);
+
+        if (!bits) {
+            bits = ARENA_NEW(&c->arena, uint64_t);
+            map_put(&c->by_name, lower, bits);
+        }
+        *bits |= UINT64_C(1) << i;
+    }
+}
+
 static int parse(struct creds *c, const struct creds_texts *t, struct err *err)
 {
     struct cert_info leaf;
@@ -102,6 +126,8 @@ static int parse(struct creds *c, const struct creds_texts *t, struct err *err)
     }
     if (!c->shown[0].chain)
         return 0;
+    for (size_t i = 0; c->shown[1].chain && i < CREDS_SHOWN_MAX && c->shown[i].chain; i++)
+        index_names(c, i);
     hex(c->fingerprint, c->leaf.fingerprint, sizeof(c->leaf.fingerprint));
     c->chain_pem = str_dup(t->shown[0].chain);
     /* An operator's own certificate at a gateway (no SPIFFE name) has roots of other people's clients.
@@ -117,6 +143,8 @@ static void free_parts(struct creds *c)
         cert_free(c->shown[i].chain);
         key_free(c->shown[i].key);
     }
+    map_done(&c->by_name);
+    arena_done(&c->arena);
     cert_free(c->roots);
     crl_free(c->crl);
     free(c->chain_pem);
@@ -135,6 +163,7 @@ struct creds *creds_make(const struct creds_texts *t, struct err *err)
     struct creds *c = mem_zalloc(sizeof(*c));
 
     atomic_init(&c->refs, 1);
+    arena_init(&c->arena);
     if (parse(c, t, err) != 0) {
         free_parts(c);
         return NULL;
@@ -226,31 +255,50 @@ struct str creds_unread_roots(const struct creds *c)
 
 enum fit { FIT_NONE, FIT_WILDCARD, FIT_EXACT, FITS };
 
-static enum fit fit_of(const struct cert_chain *chain, struct str server_name)
+/* Return the bits of the certificates that have the name, or a wildcard for it. */
+static uint64_t find_name(const struct creds *c, struct str name, bool by_wildcard)
 {
-    const struct x509 *leaf = cert_at(chain, 0);
-    struct str rest = leaf ? leaf->names : STR_NONE, name;
+    char lower[DNS_NAME_BYTES];
+    const uint64_t *bits;
+    struct str label;
+    size_t n = 0;
 
-    while (x509_next_name(&rest, X509_NAME_IS_DNS, &name)) {
-        if (str_eq_nocase(name, server_name))
-            return FIT_EXACT;
+    if (name.n > sizeof(lower) || (by_wildcard && (!str_cut(&name, '.', &label) || label.n == 0)))
+        return 0;
+    if (by_wildcard) {
+        lower[n++] = '*';
+        lower[n++] = '.';
     }
-    return server_name.n > 0 && cert_is_for_host(chain, server_name) ? FIT_WILDCARD : FIT_NONE;
+    for (size_t i = 0; i < name.n; i++)
+        lower[n++] = ascii_lower(name.p[i]);
+    bits = map_get(&c->by_name, (struct str){lower, n});
+    return bits ? *bits : 0;
 }
 
 uint64_t creds_hidden(const struct creds *c, struct str server_name, int64_t wall_ms)
 {
-    uint64_t offered = 0;
+    uint64_t offered = 0, exact, wildcards;
     unsigned best = 0, kinds = 0;
+    struct addr ip;
+    bool is_ip;
 
     if (!c->shown[1].chain)
         return 0;
+    is_ip = addr_parse_ip(server_name, &ip);
+    exact = find_name(c, server_name, false);
+    wildcards = is_ip ? 0 : find_name(c, server_name, true);
     for (size_t i = 0; i < CREDS_SHOWN_MAX && c->shown[i].chain; i++) {
         const struct x509 *leaf = cert_at(c->shown[i].chain, 0);
         const unsigned kind = leaf ? 1u << leaf->public.kind : 0;
-        const unsigned fit = fit_of(c->shown[i].chain, server_name) +
-                             (leaf && leaf->not_after_ms >= wall_ms ? FITS : 0);
+        /* Addresses and common names are not in the index. */
+        const bool fits = (wildcards >> i & 1) || (leaf && (is_ip || !leaf->names.p) && server_name.n > 0 &&
+                                                   cert_is_for_host(c->shown[i].chain, server_name));
+        unsigned fit = fits ? FIT_WILDCARD : FIT_NONE;
 
+        if (exact >> i & 1)
+            fit = FIT_EXACT;
+        if (leaf && leaf->not_after_ms >= wall_ms)
+            fit += FITS;
         if (fit > best) {
             best = fit;
             offered = kinds = 0;
