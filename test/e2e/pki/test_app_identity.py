@@ -243,7 +243,7 @@ def test_an_issuer_with_a_final_slash_stops_the_server(m):
 def test_a_revocation_fails_while_a_program_verifies_peers_itself(m):
     m.host("thief").service("loot", 8080).join(services="loot")
     wait_until("it has a certificate", lambda: list(m["thief"].state.rglob("svid-default.loot.crt")))
-    for words in ("revoke", "thief", "loot"), ("eject", "thief"):
+    for words in ("revoke", "thief", "loot"), ("remove", "thief"), ("eject", "thief"):
         done = m.control.weft("host", *words)
         assert done.returncode == 5 and "default/orders" in done.stderr and "weft ca rotate --root" in done.stderr, done
     assert m.api("GET", "/v1/hosts/thief")[1].get("state") != "active"

@@ -437,6 +437,12 @@ static int remove_host(struct api_call *c, struct err *err)
     return registry_host_delete(c->server->registry, arena_str(&c->arena, h->id), &audit, err);
 }
 
+/* Has the host been away for longer than its certificates last? */
+static bool has_expired(const struct server_state *s, const struct registry_host *h)
+{
+    return presence_away_ms(s->presences, h->id) > s->settings.leaf_ns / 1000000;
+}
+
 void api_remove_host(struct api_call *c)
 {
     const struct registry_host *h = lookup_host(c);
@@ -444,9 +450,12 @@ void api_remove_host(struct api_call *c)
     const struct str member =
         h && h->state == REGISTRY_ACTIVE ? arena_str(&c->arena, h->name) : STR_NONE;
     const struct str dialled = member.n > 0 ? bypass_warning_of_removal(c, h) : STR_NONE;
+    const struct str holder =
+        member.n > 0 && !has_expired(c->server, h) ? arena_str(&c->arena, h->id) : STR_NONE;
     struct err err;
 
-    if (remove_host(c, &err)) {
+    if (remove_host(c, &err) ||
+        (holder.n > 0 && check_own_tls(c, holder, "the host is removed", &err))) {
         reply_not_removed(c, &err);
         return;
     }
