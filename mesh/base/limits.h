@@ -73,7 +73,7 @@
 #define LIMIT_INFORMATIONAL 10u
 /* Limit (HTTP): Time to receive the request headers, from their first byte.
  * If exceeded: 408, and the connection is closed. */
-#define LIMIT_HEAD_MS 10000
+#define LIMIT_HEAD_MS 60000
 /* Limit (HTTP): Pause in a request body at a gateway. If the body's length is unknown, this ends
  * when the response begins, and does not apply to gRPC.
  * If exceeded: 408, and the connection or HTTP/2 stream is closed. */

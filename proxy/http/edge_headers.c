@@ -1,9 +1,7 @@
 #include "proxy/http/edge_headers.h"
 
 const struct str edge_forwarding_headers[] = {
-    STR_INIT("forwarded"),
     STR_INIT("forwarded-for"),
-    STR_INIT("x-real-ip"),
     STR_INIT("x-client-ip"),
     STR_INIT("client-ip"),
     STR_INIT("true-client-ip"),
@@ -18,7 +16,9 @@ const struct str edge_forwarding_headers[] = {
     STR_INIT("x-originating-ip"),
     STR_INIT("x-remote-ip"),
     STR_INIT("x-remote-addr"),
-    STR_INIT("x-original-forwarded-for"),
+    STR_INIT("x-original-forwarded-for"), /* the last of EDGE_ADDRESS_HEADERS */
+    STR_INIT("forwarded"),
+    STR_INIT("x-real-ip"),
     STR_INIT("x-original-host"),
     STR_INIT("x-original-uri"),
     STR_INIT("x-original-url"),
@@ -151,6 +151,16 @@ static struct str join(struct arena *a, const struct str *parts, size_t count)
         n += parts[i].n;
     }
     return (struct str){text, n};
+}
+
+void edge_correct_addresses(struct http_head *h, struct str ip)
+{
+    struct str value;
+
+    for (size_t i = 0; i < EDGE_ADDRESS_HEADERS; i++) {
+        if (http_get(h, edge_forwarding_headers[i], &value))
+            http_set(h, edge_forwarding_headers[i], ip);
+    }
 }
 
 /* RFC 7239: a value with a colon is quoted, and an IPv6 address is in brackets too. */

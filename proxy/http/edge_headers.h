@@ -53,6 +53,7 @@ struct addr edge_client_of_service(const struct listener *l, struct str list);
 
 /* Those that common frameworks read, besides x-forwarded-*. An empty name ends the list. */
 extern const struct str edge_forwarding_headers[];
+#define EDGE_ADDRESS_HEADERS 16u /* the first so many have the client's address */
 
 /* Is it a header in which proxies name the client, or the host and scheme that it asked for? */
 bool edge_is_forwarding_header(struct str name);
@@ -61,6 +62,9 @@ bool edge_writes_header(struct str name);
 /* Remove the headers that the gateway's clients may not send. A gRPC call keeps those with '_'. */
 void edge_drop_headers(const struct listener *l, const struct addr *peer, bool is_grpc,
                        struct http_head *h);
+/* Put the client's address into those of EDGE_ADDRESS_HEADERS that a listed proxy has sent. It may
+ * have passed them on from the client. */
+void edge_correct_addresses(struct http_head *h, struct str ip);
 /* Add x-real-ip, x-forwarded-host and forwarded. `ip` is the client's address. */
 void edge_add_forwarded(struct http_head *h, struct str ip, bool is_https);
 /* Remove the field `name` that edge_add_forwarded has put into `written`, from a head that shares

@@ -207,6 +207,8 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
     append_forwarded_for(x, h, addr_format_ip(&c->remote, ip));
     if (x->info.remote.family)
         addr_format_ip(&x->info.remote, ip);
+    if (is_believed)
+        edge_correct_addresses(h, str_from(ip));
     edge_add_forwarded(h, str_from(ip), is_https);
     http_remove_alike(h, STR(EXTERNAL_ADDRESS));
     http_add(h, STR(EXTERNAL_ADDRESS), str_from(ip));

@@ -7,6 +7,7 @@
 #define SIGNATURE_BYTES 12u
 #define BINARY_HEAD     16u
 #define TLV_HEAD        3u
+#define HTTPS_PORT      443u
 #define TLV_CLIENT_SSL  1u /* in the first byte of PROXY_HEADER_TLV_SSL */
 #define TEXT_MAX        107u /* with CR LF, as the specification has it */
 
@@ -110,11 +111,14 @@ enum proxy_header_verdict proxy_header_parse(const uint8_t *p, size_t n, size_t 
 
 bool proxy_header_has_tls(const uint8_t *p, size_t n)
 {
+    struct addr from, to = {0};
     size_t at;
 
+    if (proxy_header_parse(p, n, &at, &from, &to) != PROXY_HEADER_WHOLE)
+        to.port = 0;
     if (n < BINARY_HEAD || p[12] != 0x21 || (p[13] != 0x11 && p[13] != 0x21) ||
         memcmp(p, SIGNATURE, SIGNATURE_BYTES) != 0)
-        return false;
+        return to.port == HTTPS_PORT;
     at = BINARY_HEAD + 2 * (p[13] == 0x21 ? 16u : 4u) + 4;
     while (at + TLV_HEAD < n) {
         const size_t length = (size_t)p[at + 1] << 8 | p[at + 2];
@@ -123,7 +127,7 @@ bool proxy_header_has_tls(const uint8_t *p, size_t n)
             return length > 0 && length <= n - at - TLV_HEAD && (p[at + TLV_HEAD] & TLV_CLIENT_SSL);
         at += TLV_HEAD + length;
     }
-    return false;
+    return to.port == HTTPS_PORT;
 }
 
 /* ---- writing ---- */

@@ -17,7 +17,7 @@ enum proxy_header_verdict { PROXY_HEADER_MORE, PROXY_HEADER_WHOLE, PROXY_HEADER_
 /* `p` are the first `n` bytes. Whole: *used bytes of it are the header; *from and *to are left alone where it says nothing
  * of them (LOCAL, UNKNOWN, unix sockets). */
 enum proxy_header_verdict proxy_header_parse(const uint8_t *p, size_t n, size_t *used, struct addr *from, struct addr *to);
-/* Does a whole header of `n` bytes say that the client has reached the balancer by TLS? */
+/* Has the client of a whole header of `n` bytes reached the balancer by TLS? Its SSL field says, or else port 443. */
 bool proxy_header_has_tls(const uint8_t *p, size_t n);
 
 /* Both give the bytes in `out`, which has PROXY_HEADER_MAX. Addresses of different families, or none, are not said. */

@@ -87,6 +87,7 @@ void explain_edge_headers(struct explanation *e, const struct listener *l, const
     value = client.family ? str_from(addr_format_ip(&client, ip)) : STR("unknown");
     if (!is_trusted)
         http_add(h, STR("x-forwarded-for"), value);
+    edge_correct_addresses(h, value);
     edge_add_forwarded(h, value, is_trusted ? str_eq(h->scheme, STR("https")) : l->tls != NULL);
 }
 

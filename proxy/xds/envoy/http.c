@@ -2,12 +2,12 @@
  * mesh/snapshot/filters.h. */
 #include "proxy/xds/envoy/parts.h"
 
+#include "mesh/base/limits.h"
 #include "mesh/schema/cert_parts.h"
 #include "mesh/snapshot/extension.h"
 #include "proxy/http/unsent.h"
 
-#define EDGE_HEAD_MS           10000 /* these four follow Envoy's advice for edge proxies */
-#define EDGE_STREAMS           100u
+#define EDGE_STREAMS           100u /* these three follow Envoy's advice for edge proxies */
 #define EDGE_STREAM_WINDOW     (64u << 10)
 #define EDGE_CONNECTION_WINDOW (1u << 20)
 #define UNREACHABLE_HOPS       (1u << 20) /* more than x-forwarded-for can list */
@@ -143,7 +143,7 @@ static void add_edge(struct translator *t, struct msg m, const struct listener *
                       STR_ARG(l->name));
     if (l->trusted_proxy_count == 0) /* see envoy_add_proxy_chains */
         msg_uint(m, "xff_num_trusted_hops", l->trusted_hops);
-    msg_duration(m, "request_headers_timeout", EDGE_HEAD_MS);
+    msg_duration(m, "request_headers_timeout", LIMIT_HEAD_MS);
     msg_uint(m, "http2_protocol_options.max_concurrent_streams", EDGE_STREAMS);
     msg_uint(m, "http2_protocol_options.initial_stream_window_size", EDGE_STREAM_WINDOW);
     msg_uint(m, "http2_protocol_options.initial_connection_window_size", EDGE_CONNECTION_WINDOW);

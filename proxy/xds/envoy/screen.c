@@ -163,6 +163,11 @@ static const char headers_code[] =
     "    note('" ENVOY_FIELD "' .. name, list)\n"
     "  end\n"
     "end\n"
+    "local function correct_addresses(headers, ip)\n"
+    "  for _, name in ipairs(addresses) do\n"
+    "    if headers:get(name) then headers:replace(name, ip) end\n"
+    "  end\n"
+    "end\n"
     "local function add_forwarded(headers, ip)\n"
     "  local host, proto = headers:get(':authority') or '', headers:get('x-forwarded-proto')\n"
     "  headers:replace('x-real-ip', ip)\n"
@@ -198,7 +203,8 @@ static const char main_code[] =
     "end\n"
     "local function has_tls_to_balancer(h)\n"
     "  local tlvs = h:connectionStreamInfo():dynamicMetadata():get('" ENVOY_METADATA "')\n"
-    "  return ((tlvs and tlvs.ssl or ''):byte() or 0) % 2 == 1\n"
+    "  if tlvs and tlvs.ssl then return (tlvs.ssl:byte() or 0) % 2 == 1 end\n"
+    "  return h:streamInfo():downstreamLocalAddress():find(':443$')\n"
     "end\n"
     "local function screen(h)\n"
     "  local headers = h:headers()\n"
@@ -226,6 +232,7 @@ static const char main_code[] =
     "  for _, s in ipairs(schemes) do spell_scheme(headers, s[1], s[2]) end\n"
     "  if ip and is_first then headers:add('x-forwarded-for', ip) end\n"
     "  if ip and not is_first then ip = client_behind(forwarded or '') or ip end\n"
+    "  if ip and not is_first then correct_addresses(headers, ip) end\n"
     "  if ip then add_forwarded(headers, ip) end\n"
     "  if ip and align_forwarded then align_forwarded(h) end\n"
     "  if reads_host then read_host(note, headers:get(':authority') or '') end\n"
@@ -350,6 +357,10 @@ static void add_forged_headers(struct translator *t, struct buf *b, const struct
     add_all_edited(b, l);
     add_set(b, "forwarding", edge_forwarding_headers);
     add_set(b, "kept", login_kept_headers);
+    buf_adds(b, "local addresses = {");
+    for (size_t i = 0; i < EDGE_ADDRESS_HEADERS; i++)
+        add_string(b, "", edge_forwarding_headers[i], false, ", ");
+    buf_adds(b, "}\n");
     buf_printf(b, "local written = {['x-forwarded-proto'] = true, ['x-forwarded-port'] = %s}\n",
                t->rules->headers.forwarded_port ? "true" : "false");
     buf_adds(b, "local dropped = {");

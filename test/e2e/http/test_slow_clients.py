@@ -123,7 +123,9 @@ def test_uploads_outlast_a_bad_link_and_slow_clients_do_not(door, tmp_path):
     }
     shapes = [(1, 1), (2, 1), (2, 90)]
     rows = {(link, *shape): Uploads(d.to, f"/{link}", *shape, links[link][0]) for link in links for shape in shapes}
-    chunks, silent, asks, control = (d.connect() for _ in range(4))
+    chunks, silent, asks, resumed, dripping, control = (d.connect() for _ in range(6))
+    for s in resumed, dripping:
+        s.sendall(b"GET / HTTP/1.1\r\nHost: x\r\nx-")
     h2, silent_h2 = (H2Caller(d.to, timeout=PATIENCE) for _ in range(2))
     # Without a known length, a body may be slow, but only one of gRPC may be silent.
     endless, paused = (caller.open("POST", "/stream", "x", end=False) for caller in (h2, silent_h2))
@@ -137,13 +139,18 @@ def test_uploads_outlast_a_bad_link_and_slow_clients_do_not(door, tmp_path):
     for number in range(steps):
         for uploads in rows.values():
             uploads.step(number)
+        if number == 6:
+            resumed.sendall(b"a: b\r\n\r\n")
+            assert Reader(resumed).line() == "HTTP/1.1 200 OK"
+        if number < 7:
+            dripping.sendall(b"a")
         if number % 8 == 7:
             chunks.sendall(b"1\r\nx\r\n")
             h2.send(endless, b"x", end=False)
         pass_time(clock, control, 5000)
     seen = {row: uploads.statuses(finishes=links[row[0]][1] == 200) for row, uploads in rows.items()}
     assert seen == {row: {links[row[0]][1]} for row in rows}
-    assert asked.line() == Reader(silent).line() == "HTTP/1.1 408 Request Timeout"
+    assert asked.line() == Reader(silent).line() == Reader(dripping).line() == "HTTP/1.1 408 Request Timeout"
     silent_h2.send(call, b"late")
     assert (silent_h2.wait(paused).status, silent_h2.wait(call).status) == (408, 200)
     chunks.sendall(b"0\r\n\r\n")
@@ -151,7 +158,7 @@ def test_uploads_outlast_a_bad_link_and_slow_clients_do_not(door, tmp_path):
     h2.send(endless, b"late")
     assert h2.wait(endless).json()["length"] == 7
     wait_until("their access lines", lambda: d.access_log.read_text().count(" 408 - request_overall_timeout ") == 187)
-    for s in (chunks, silent, asks, control, h2.sock, silent_h2.sock):
+    for s in (chunks, silent, asks, resumed, dripping, control, h2.sock, silent_h2.sock):
         s.close()
 
 

@@ -101,7 +101,7 @@ TEST(addresses_of_two_families_are_not_told)
     CHECK_INT(proxy_header_binary(&from, &to, out).n, 16);
 }
 
-TEST(only_the_ssl_extension_says_that_the_client_has_used_tls)
+TEST(the_ssl_extension_or_else_port_443_says_that_the_client_has_used_tls)
 {
 #define IPV4 "\x21\x11\0\0" "aaaabbbbccdd"
 #define SSL  "\x20\0\5\1\0\0\0\0"
@@ -118,6 +118,10 @@ TEST(only_the_ssl_extension_says_that_the_client_has_used_tls)
         {STR(V2 IPV4 "\x20\0\5\1"), false},
         {STR(V2 IPV4 "\x20\0\0\1"), false},
         {STR("PROXY UNKNOWN\r\n"), false},
+        {STR("PROXY TCP4 192.0.2.7 192.0.2.1 4711 443\r\n"), true},
+        {STR("PROXY TCP4 192.0.2.7 192.0.2.1 443 80\r\n"), false},
+        {STR(V2 "\x21\x11\0\x0c" "aaaabbbbcc\1\xbb"), true},
+        {STR(V2 "\x21\x11\0\x14" "aaaabbbbcc\1\xbb" "\x20\0\5\0\0\0\0\1"), false},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++)
