@@ -31,7 +31,7 @@
 
 #define FILE_MODE         0640 /* Envoy reads through the group of the folder */
 #define ADMIN_FOLDER      "admin"
-#define ADMIN_FOLDER_MODE 0770 /* Envoy makes its socket there */
+#define ADMIN_FOLDER_MODE 0770 /* Envoy makes its sockets there */
 #define ADMIN_SOCKET      "admin.sock"
 #define WARMING_US        1000000 /* for Envoy to resolve the names in new clusters */
 
@@ -86,13 +86,12 @@ static int read_services(struct envoy_host *h, struct err *err)
     node.listeners = local.listeners;
     node.listener_count = local.listener_count;
     h->node = node;
-    h->bootstrap.metadata = envoy_node_write(&node, &h->arena);
     h->bootstrap.cluster = local.service_count == 1 ? arena_printf(&h->arena, "%.*s.%.*s",
                                                                    STR_ARG(local.services[0].name),
                                                                    STR_ARG(local.services[0].ns))
                                                     : str_from(h->member.name);
     /* validate as the server will */
-    return envoy_node_read(h->bootstrap.metadata, &h->arena, &node, err);
+    return envoy_node_read(envoy_node_write(&node, &h->arena), &h->arena, &node, err);
 }
 
 static int read_host(struct envoy_host *h, const struct args *args, struct err *err)
@@ -293,6 +292,7 @@ static int make_admin_folder(struct envoy_host *h, struct err *err)
     const char *folder = output_path(h, STR(ADMIN_FOLDER));
     struct str socket = arena_printf(&h->arena, "%s/" ADMIN_SOCKET, folder);
 
+    _Static_assert(sizeof(ADMIN_SOCKET) > ENVOY_SOCKET_NAME_BYTES, "the other sockets fit too");
     if (socket.n >= sizeof(((struct sockaddr_un *)NULL)->sun_path)) {
         (void)fprintf(
             stderr,
@@ -301,6 +301,7 @@ static int make_admin_folder(struct envoy_host *h, struct err *err)
         return 0;
     }
     h->bootstrap.admin_socket = socket;
+    h->node.socket_folder = str_from(folder);
     if (!file_is_absent(folder))
         return 0;
     if (file_mkdirs(folder, ADMIN_FOLDER_MODE, err))
@@ -309,6 +310,14 @@ static int make_admin_folder(struct envoy_host *h, struct err *err)
     return chmod(folder, ADMIN_FOLDER_MODE)
                ? err_errno(err, ERR_IO, "cannot set the mode of %s", folder)
                : 0;
+}
+
+static int prepare(struct envoy_host *h, struct err *err)
+{
+    if (make_admin_folder(h, err))
+        return -1;
+    h->bootstrap.metadata = envoy_node_write(&h->node, &h->arena);
+    return h->bootstrap.source.api == ENVOY_FILES ? export_resources(h, err) : renew(h, err);
 }
 
 static int write_record(struct envoy_host *h, struct err *err)
@@ -348,9 +357,7 @@ static int run(const struct args *args, enum envoy_api api)
     int rc;
 
     arena_init(&h.arena);
-    rc = read_host(&h, args, &err) ||
-         (api == ENVOY_FILES ? export_resources(&h, &err) : renew(&h, &err)) ||
-         make_admin_folder(&h, &err) ||
+    rc = read_host(&h, args, &err) || prepare(&h, &err) ||
          write_files(&h, envoy_bootstrap_files(&h.bootstrap, &h.arena), &err) ||
          write_record(&h, &err);
     record_failure(&h, rc ? &err : NULL);

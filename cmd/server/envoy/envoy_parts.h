@@ -162,6 +162,10 @@ int envoy_revocations_fill(struct envoy_revocations *r, const struct server_stat
 /* After a change of the ejections or of the authority, and at the end. */
 void envoy_revocations_forget(struct envoy_revocations *r);
 
+/* ---- envoy_people.c ---- */
+
+struct str envoy_people_list(struct server_state *s); /* as for envoy_input, on the heap */
+
 /* ---- envoy_certs.c: keys of its services, in memory alone ---- */
 
 struct peer_route envoy_certs_route(struct server_state *s); /* by which the writer signs */

@@ -53,6 +53,8 @@ struct envoys {
     struct publish_listener listener;
     struct peer_route sign_route, record_route;
     struct envoy_revocations revocations;
+    struct str people; /* of envoy_people_list, while an Envoy needs it */
+    bool has_people;
     struct store_watch *ejection_watch;
     struct map by_host; /* host id -> struct envoy * */
     struct list_node waiting;
@@ -191,6 +193,16 @@ void envoy_fill_self(const struct server_state *s, const struct registry_host *h
     }
 }
 
+static struct str list_people(void *arg)
+{
+    struct envoys *all = ((struct envoy *)arg)->all;
+
+    if (!all->has_people)
+        all->people = envoy_people_list(all->server);
+    all->has_people = true;
+    return all->people;
+}
+
 static int make_config(struct envoy *e, struct envoy_config *out, struct err *err)
 {
     const struct server_state *s = e->server;
@@ -201,6 +213,7 @@ static int make_config(struct envoy *e, struct envoy_config *out, struct err *er
                              .subscriptions = &e->subscriptions,
                              .source = e->source,
                              .has_ipv6 = e->node.has_ipv6,
+                             .socket_folder = e->node.socket_folder,
                              .roots = ca_roots_pem(s->ca),
                              .ticket_key = {e->ticket_key, sizeof(e->ticket_key)},
                              .refused_logs = &e->refused_logs,
@@ -208,6 +221,7 @@ static int make_config(struct envoy *e, struct envoy_config *out, struct err *er
                              .drains_due = envoy_may_drain(e),
                              .now_ms = loop_wall_ms(s->loop),
                              .certify = envoy_certify,
+                             .list_people = list_people,
                              .arg = e};
     struct arena a;
     int rc;
@@ -815,8 +829,30 @@ static bool awaits_envoy(void *arg, uint64_t publication, struct str *late)
     return false;
 }
 
+/* These hosts need not be in an Envoy's view. */
+static void follow_people(struct envoys *all)
+{
+    const struct str former = all->people;
+    const struct map_entry *one;
+    bool is_same = false;
+
+    all->people = STR_NONE;
+    all->has_people = false;
+    for (size_t i = 0; !is_same && (one = map_each(&all->by_host, &i));) {
+        struct envoy *e = one->value;
+
+        if (!e->config.lists_people)
+            continue;
+        is_same = !all->has_people && str_eq(list_people(e), former);
+        if (!is_same)
+            envoy_reconfigure_soon(e);
+    }
+    str_free(former);
+}
+
 static void on_published(void *arg, const struct change_set *touched, bool is_check)
 {
+    follow_people(arg);
     follow(arg, is_check ? NULL : touched);
     on_stamp(arg);
 }
@@ -872,6 +908,7 @@ void envoys_free(struct envoys *all)
     peers_remove_route(&all->record_route);
     store_watch_close(all->ejection_watch);
     envoy_revocations_forget(&all->revocations);
+    str_free(all->people);
     all->server->host_hooks = (struct host_hooks){0};
     timer_stop(&all->timer);
     timer_stop(&all->stamp_timer);

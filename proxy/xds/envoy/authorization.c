@@ -7,6 +7,7 @@
  * Other spellings of a request count as in proxy/auth/authorize.c; screen.c provides them. */
 #include "proxy/xds/envoy/parts.h"
 
+#include "mesh/snapshot/peer_pattern.h"
 #include "proxy/auth/authorize.h"
 
 #define SPIFFE "spiffe://"
@@ -299,6 +300,31 @@ static bool fill_one_of(struct msg m, const struct listener *l, const struct sid
     return is_known;
 }
 
+static bool names_service(enum attribute a, const struct values *v, struct str service)
+{
+    for (size_t i = 0; i < v->count; i++) {
+        if (peer_pattern_has(&v->items[i], a, service))
+            return true;
+    }
+    return false;
+}
+
+/* People call as their host. What refuses the host's service refuses them too. */
+static void fill_people(struct translator *t, struct msg m, enum attribute a,
+                        const struct values *v)
+{
+    struct str lines = t->in->list_people ? t->in->list_people(t->in->arg) : STR_NONE;
+
+    t->out->lists_people = true;
+    for (struct str accounts, service; str_next(&lines, '\n', &accounts);) {
+        if (!str_cut(&accounts, ' ', &service) || !names_service(a, v, service))
+            continue;
+        for (struct str one; str_next(&accounts, ' ', &one);)
+            msg_text(m, "or_ids.ids[].authenticated.principal_name.suffix",
+                     arena_printf(m.arena, "/sa/%.*s", STR_ARG(one)));
+    }
+}
+
 /* For values that lead to a refusal: a match in any spelling counts. */
 static bool fill_forbidden(struct translator *t, struct msg m, const struct side *s,
                            struct condition c, struct values v)
@@ -312,6 +338,9 @@ static bool fill_forbidden(struct translator *t, struct msg m, const struct side
         fill_patterns(msg_at(match_reading(t, msg_at(m, s->one_of), key), "list_match.one_of"), &v);
     else if (is_behind_proxies(l, &c))
         fill_proxies(m, l);
+    else if (attribute_scope(c.attribute.id) == SCOPE_PEER &&
+             c.attribute.id != ATTRIBUTE_PEER_TRUST_DOMAIN)
+        fill_people(t, m, c.attribute.id, &v);
     return fill_one_of(m.node->count > 0 ? msg_at(m, s->one_of) : m, l, s, &c, &v);
 }
 

@@ -131,28 +131,23 @@ static void fill_http2(struct msg m, const struct cluster *c)
     }
 }
 
-static bool forwards_host(const struct route *r, const struct cluster *c)
+static void note_kept_hosts(struct translator *t, const struct route *r)
 {
     for (size_t i = 0; r->rewrite.authority.text.n == 0 && i < r->cluster_count; i++) {
-        if (str_eq(r->clusters[i].cluster, c->name) && r->clusters[i].authority.text.n == 0)
-            return true;
+        if (r->clusters[i].authority.text.n == 0)
+            map_put(&t->open_clusters, r->clusters[i].cluster, t);
     }
-    return false;
 }
 
-/* Can a client choose the host of a request to the cluster, by a route for all hosts? */
-static bool gets_any_host(const struct snapshot *s, const struct cluster *c)
+static void find_open_clusters(struct translator *t)
 {
-    for (size_t i = 0; !str_has(c->service_fqdn, '*') && i < s->listener_count; i++) {
-        const struct route_table *table = s->listeners[i]->http;
+    for (size_t i = 0; i < t->rules->listener_count; i++) {
+        const struct route_table *table = t->rules->listeners[i]->http;
         const struct vhost *v = table ? route_table_find(table, STR("*")) : NULL;
 
-        for (size_t k = 0; v && k < v->route_count; k++) {
-            if (forwards_host(&v->routes[k], c))
-                return true;
-        }
+        for (size_t k = 0; v && k < v->route_count; k++)
+            note_kept_hosts(t, &v->routes[k]);
     }
-    return false;
 }
 
 static void fill_http(const struct translator *t, struct msg m, const struct cluster *c)
@@ -179,7 +174,7 @@ static void fill_http(const struct translator *t, struct msg m, const struct clu
     if (c->tls == CLUSTER_TLS_ORIGINATE && !c->origination->sni.n) {
         const bool verifies_host = !c->origination->skip_verify && !c->origination->names.n;
 
-        if (verifies_host && gets_any_host(t->rules, c))
+        if (verifies_host && !str_has(c->service_fqdn, '*') && map_get(&t->open_clusters, c->name))
             return;
         msg_bool(m, "upstream_http_protocol_options.auto_sni", true);
         msg_bool(m, "upstream_http_protocol_options.auto_san_validation", verifies_host);
@@ -314,6 +309,7 @@ struct str envoy_destination(struct translator *t, struct str cluster)
 
 void envoy_clusters(struct translator *t)
 {
+    find_open_clusters(t);
     for (size_t i = 0; i < t->rules->cluster_count; i++) {
         const struct cluster *c = t->rules->clusters[i];
         struct msg m;

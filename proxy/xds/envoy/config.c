@@ -132,13 +132,14 @@ static struct snapshot *compile_view(struct translator *t, struct catalog *catal
     }
     if (!rules)
         (void)findings_err(&f, &t->err);
-    for (const struct finding *x = f.first; x && t->out->notes.count < ENVOY_PROBLEMS_MAX;
-         x = x->next)
-        map_put(&t->out->notes,
-                x->object.n
-                    ? arena_printf(&t->arena, "%.*s: %.*s", STR_ARG(x->object), STR_ARG(x->detail))
-                    : x->detail,
-                t->in->subscriptions);
+    for (const struct finding *x = f.first; x; x = x->next) {
+        if (x->code == FIND_NOT_PERMITTED)
+            envoy_problem(t, "%.*s", STR_ARG(x->detail));
+        else if (t->out->notes.count < ENVOY_PROBLEMS_MAX)
+            envoy_note(t, x->object.n ? arena_printf(&t->arena, "%.*s: %.*s", STR_ARG(x->object),
+                                                     STR_ARG(x->detail))
+                                      : x->detail);
+    }
     map_done(&addresses);
     resources_done(&resources);
     return rules;
@@ -254,6 +255,7 @@ static void translate(struct translator *t)
         map_done(&t->made[type]);
     }
     map_done(&t->host_names);
+    map_done(&t->open_clusters);
     snapshot_unref(rules);
     catalog_done(&catalog);
     t->catalog = NULL;

@@ -5,7 +5,7 @@
  *            host's view, and the other files of this folder translate the snapshot.
  * Ownership: envoy_config_make to envoy_config_done; nothing of the input is kept.
  * Errors:    a rule that cannot be translated is listed in `problems`; an access rule fails closed.
- * Threads:   pure, except for `certify`.
+ * Threads:   pure, except for `certify` and `list_people`.
  * Source:    the API of Envoy 1.36.
  */
 #pragma once
@@ -46,6 +46,7 @@ struct envoy_input {
     struct map *subscriptions;
     struct envoy_source source;
     bool has_ipv6;                    /* of struct envoy_node */
+    struct str socket_folder;         /* likewise */
     struct str roots;                 /* PEM */
     const struct map *refused_logs;   /* files that Envoy could not open -> non-NULL; may be NULL */
     const struct map *refused_routes; /* the same for the route tables that it refuses */
@@ -62,6 +63,9 @@ struct envoy_input {
      * returns. */
     int (*certify)(void *arg, struct str identity, struct str *chain, struct str *key,
                    struct err *err);
+    /* A line for each service whose hosts have people: its identity, then the accounts of those
+     * hosts, with blanks. It stays valid as long. May be NULL. */
+    struct str (*list_people)(void *arg);
     void *arg;
 };
 
@@ -76,6 +80,7 @@ struct envoy_config {
     struct map unwarmed;     /* the clusters that resolve names, changed not to wait for that */
     struct str record;       /* JSON: what each filter chain grants (drain.c) */
     int64_t expiry_ms;       /* wall time at which to make it again for a certificate, or 0 */
+    bool lists_people;       /* make it again when that list changes */
     bool takes_access;       /* from a chain of the previous record */
     bool has_due_drain;      /* make it again with `drains_due`, once Envoy has it */
 };

@@ -1,9 +1,10 @@
 /* The buckets of one rate limit. Envoy keeps buckets in a filter chain and cannot share them, so
  * each limit has a listener of its own, which all chains ask (limits.c). It responds 204 or 429.
  *
- * Any local account can connect to its abstract socket, so a request counts only if its key comes
- * in a header with a secret name. The record (drain.c) keeps that for as long as the limit stays
- * the same:
+ * Its socket is beside Envoy's admin socket, where no other account can take its place. An Envoy
+ * without that folder, which weft status reports, gets an abstract one. So a request counts only if
+ * its key comes in a header with a secret name. The record (drain.c) keeps that for as long as the
+ * limit stays the same:
  *
  *     "limits": {DIGEST OF A LIMIT: SECRET} */
 #include "proxy/xds/envoy/parts.h"
@@ -11,6 +12,7 @@
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
+#include "proxy/xds/envoy/node.h"
 
 #define FILL_NS_MIN 50000000 /* of a token bucket, in Envoy */
 #define ALWAYS_PPM  1000000u
@@ -117,9 +119,14 @@ static struct str secret_of(struct translator *t, const struct limit *limit)
 struct envoy_limiter envoy_limiter(struct translator *t, const struct limit *limit)
 {
     const struct str secret = secret_of(t, limit);
-    const struct str name =
-        arena_printf(&t->arena, ENVOY_LIMITER_PREFIX "%.*s", STR_ARG(hash_of(&t->arena, secret)));
-    const struct str socket = arena_printf(&t->arena, "@%.*s", STR_ARG(name));
+    const struct str folder = t->in->socket_folder;
+    const struct str hash =
+        hash_of(&t->arena, arena_printf(&t->arena, "%.*s%.*s", STR_ARG(secret), STR_ARG(folder)));
+    const struct str name = arena_printf(&t->arena, ENVOY_LIMITER_PREFIX "%.*s", STR_ARG(hash));
+    const struct str socket = folder.n > 0
+                                  ? arena_printf(&t->arena, "%.*s/%.*s", STR_ARG(folder),
+                                                 STR_ARG(str_sub(hash, 0, ENVOY_SOCKET_NAME_BYTES)))
+                                  : arena_printf(&t->arena, "@%.*s", STR_ARG(name));
     struct msg m;
 
     if (envoy_resource(t, XDS_LISTENER, name, &m)) {

@@ -44,6 +44,7 @@ struct str envoy_node_write(const struct envoy_node *n, struct arena *a)
 
     msg_opt_text(root, "network", n->network);
     msg_opt_text(root, "locality", n->locality);
+    msg_opt_text(root, "socketFolder", n->socket_folder);
     if (n->has_ipv6)
         msg_bool(root, "ipv6", true);
     if (n->has_short_drain)
@@ -123,6 +124,7 @@ int envoy_node_read(struct str text, struct arena *a, struct envoy_node *out, st
                        "weft envoy-bootstrap writes");
     n.network = node_text(root, "network");
     n.locality = node_text(root, "locality");
+    n.socket_folder = node_text(root, "socketFolder");
     n.has_ipv6 = node_is_true(root, "ipv6");
     n.has_short_drain = node_is_true(root, "shortDrain");
     n.has_private_admin = node_is_true(root, "privateAdmin");

@@ -56,6 +56,7 @@ struct translator {
     struct map made[XDS_TYPES]; /* name -> struct node * */
     /* bytes of a placeholder address -> struct workload *, whose name Envoy resolves */
     struct map host_names;
+    struct map open_clusters; /* by name: a route for all hosts passes any Host header to them */
     struct drains drains;
     struct envoy_config *out;
     bool is_incomplete; /* a subscription was added, so all is done again */

@@ -11,6 +11,7 @@ import re
 import shutil
 import socket
 import ssl
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -233,12 +234,14 @@ def test_hops_count_only_for_a_listed_proxy(m, clean, is_listed):
     topology = {"defaultConfig": {"gatewayTopology": {"trustedProxies": proxies, "numTrustedProxies": 1}}}
     m.apply(plain_gateway() + document("MeshConfig", "default", topology))
     client = "192.0.2.1" if is_listed else m["visitor"].ip4
-    forged = ["x-real-ip: forged", "x-forwarded-host: forged", "forwarded: forged"] * 2
+    passed_on = ("forwarded-for", "cf-connecting-ip", "true-client-ip", "x-original-forwarded-for")
+    forged = [f"{name}: forged" for name in ("x-real-ip", "x-forwarded-host", "forwarded", *passed_on)] * 2
     for edge in GATEWAYS:
         seen = dict(json.loads(ask(m, edge, 80, fields=["x-forwarded-for: 192.0.2.1", *forged])[1])["headers"])
         assert (seen["x-envoy-external-address"], seen["x-forwarded-for"].split(",")[0]) == (client, client), edge
         assert (seen["x-real-ip"], seen["forwarded"]) == (client, f"for={client};host=a.test;proto=http"), edge
-        assert seen["x-forwarded-host"] == "a.test", edge
+        assert seen["x-forwarded-host"] == "a.test" and "x-client-ip" not in seen, edge
+        assert {seen.get(name) for name in passed_on} == {client if is_listed else None}, edge
 
 
 @pytest.mark.parametrize("field", ["namespaces", "principals", "trustDomains"])
@@ -248,6 +251,31 @@ def test_a_star_denies_every_member(m, clean, field):
     )
     for name in SERVICES:
         assert (m["shop"].http(f"http://{name}:8080/").status, ask(m, name)[0]) == (403, 200)
+
+
+def test_a_policy_that_refuses_a_service_refuses_its_people_too(m, clean):
+    """Their host joins after the policy, and is in no view of the Envoy."""
+
+    def refuse(action, source):
+        rules = [{"from": [{"source": source}]}]
+        m.apply(document("AuthorizationPolicy", "people", {"action": action, "rules": rules}))
+
+    def statuses(host):
+        person = ["ip", "netns", "exec", host.ns, "setpriv", "--reuid=52012", "--clear-groups"]
+        curl = [*person, "curl", "-s", "-m", str(PATIENCE), "-o", "/dev/null", "-w", "%{http_code}"]
+        return [subprocess.check_output([*curl, f"http://{name}:8080/"], cwd="/") for name in SERVICES]
+
+    refuse("DENY", {"principals": ["cluster.local/ns/default/sa/lone"]})
+    lone = m.host("lone").service("lone", 8000, protocol="tcp").join().settle()
+    m.wait_synced()
+    assert (statuses(lone), statuses(m["shop"])) == ([b"403"] * 2, [b"200"] * 2)
+    for action, source, status in [
+        ("DENY", {"serviceAccounts": ["default/lone"]}, b"403"),
+        ("ALLOW", {"notPrincipals": ["*/sa/lone"]}, b"403"),
+        ("DENY", {"principals": ["*/sa/agent"]}, b"200"),
+    ]:
+        refuse(action, source)
+        assert statuses(lone) == [status] * 2, (action, source)
 
 
 def test_clients_of_trusted_proxies_are_refused_where_their_address_counts(m, clean):
@@ -293,8 +321,9 @@ def test_the_proxy_header_says_whether_the_client_has_used_tls(m, clean, edge):
     moved = document("Gateway", "plain", {"selector": {"istio": "ingressgateway"}, "servers": [server]})
     m.apply(plain_gateway() + document("MeshConfig", "default", topology))
     m.apply(moved)
-    for ssl_tlv, wanted in (b"\x20\0\5\1\0\0\0\0", 200), (b"\x20\0\5\0\0\0\0\1", 301), (b"", 301):
-        rest = bytes([192, 0, 2, 7, 192, 0, 2, 1, 17, 17, 1, 187]) + ssl_tlv
+    has_tls, lacks_tls = b"\x20\0\5\1\0\0\0\0", b"\x20\0\5\0\0\0\0\1"
+    for ssl_tlv, port, wanted in (has_tls, 8443, 200), (lacks_tls, 443, 301), (b"", 443, 200), (b"", 4443, 301):
+        rest = bytes([192, 0, 2, 7, 192, 0, 2, 1, 17, 17]) + port.to_bytes(2, "big") + ssl_tlv
         with connect(m["visitor"], (m[edge].ip4, 80)) as connection:
             connection.sendall(b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0" + bytes([len(rest)]) + rest)
             status, body = exchange(connection, "/", "a.test", ["x-forwarded-proto: https"])
@@ -501,6 +530,9 @@ def test_a_limit_counts_once_for_all_chains(m, clean):
         assert ask(m, "envoy")[0] == 429
         assert exchange(kept) == (429, b"local_rate_limited")
         assert m["shop"].http("http://envoy:8080/").status == 429
+    listeners = m["envoy"].envoy.state()["listeners"]
+    sockets = [one["address"]["pipe"]["path"] for name, one in listeners.items() if name.startswith("weft-limit-")]
+    assert {os.path.dirname(path) for path in sockets} == {os.path.realpath(m["envoy"].envoy.folder / "admin")}
 
 
 @pytest.mark.parametrize("place", [("envoy", 8080), ("envoy-edge", 80)], ids=["service", "gateway"])
