@@ -120,8 +120,9 @@ struct envoy_limiter envoy_limiter(struct translator *t, const struct limit *lim
 {
     const struct str secret = secret_of(t, limit);
     const struct str folder = t->in->socket_folder;
+    /* With a folder it is another listener, which stands before the abstract one goes. */
     const struct str hash =
-        hash_of(&t->arena, arena_printf(&t->arena, "%.*s%.*s", STR_ARG(secret), STR_ARG(folder)));
+        hash_of(&t->arena, arena_printf(&t->arena, "%.*s %d", STR_ARG(secret), folder.n > 0));
     const struct str name = arena_printf(&t->arena, ENVOY_LIMITER_PREFIX "%.*s", STR_ARG(hash));
     const struct str socket = folder.n > 0
                                   ? arena_printf(&t->arena, "%.*s/%.*s", STR_ARG(folder),

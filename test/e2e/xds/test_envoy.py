@@ -78,6 +78,7 @@ def without_sources(x):
     if isinstance(x, dict):
         return {k: without_sources(v) for k, v in x.items() if k not in sources}
     if isinstance(x, str):
+        x = re.sub(r"/envoy-\w+/admin/", "/envoy/admin/", x)  # each API has a folder of its own for sockets
         return re.sub(r"#[0-9a-f]{16}$", "", x).replace("/./", "/")
     return [without_sources(v) for v in x] if isinstance(x, list) else x
 
