@@ -351,6 +351,8 @@ void host_problems_set_warnings(struct agent_parts *a, const struct findings *f)
 {
     problems_done(&a->warnings);
     for (const struct finding *x = f->first; x; x = x->next) {
+        if (x->code == FIND_NOT_PERMITTED)
+            problems_add(&a->warnings, PROBLEM_TLS_UNUSABLE, "%.*s", STR_ARG(x->detail));
         if (x->severity != SEVERITY_WARNING ||
             (x->code != FIND_CONFLICT && x->code != FIND_REFERENCE))
             continue;

@@ -64,6 +64,10 @@ def expect(m, url, wanted):
     wait_until(f"{url} gives {wanted}", lambda: m.control.curl(*flags).stdout.strip() == wanted)
 
 
+def problems(m, host):
+    return str(m.api("GET", f"/v1/hosts/{host}")[1].get("problems"))
+
+
 def policy(service, hostname="vault", **target):
     check = {"hostname": hostname, "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "ca"}]}
     targets = [{"group": "", "kind": "Service", "name": service, **target}]
@@ -102,6 +106,12 @@ def test_a_backend_is_called_with_the_tls_of_its_policy_or_not_at_all(m):
     apply(m, by_system)
     expect(m, "http://shop.test/vault", "503")
     apply(m, policy("vault"))
+    for source, wanted in ({"namespaces": ["infra"]}, "503"), ({"namespaces": ["other"]}, "vault 200"):
+        rules = [{"from": [{"source": source}]}]
+        denial = istio("AuthorizationPolicy", "istio-system/later", action="DENY", rules=rules)
+        apply(m, {**denial, "apiVersion": "security.istio.io/v1"})
+        expect(m, "http://shop.test/vault", wanted)
+        wait_until("a refusal is a problem", lambda w=wanted: ("would hide" in problems(m, "edge")) == (w == "503"))
     assert "calls that need it fail" in weft(m, "delete", "credential/ca", "-n", "shop")
     expect(m, "http://shop.test/vault", "503")
 
@@ -121,6 +131,23 @@ def test_the_gateways_of_a_host_need_the_same_client_certificate():
         for other in showing("b", 81, "other"), gateway("infra/b", listener(81)):
             assert "whose tls.backend differs" in apply(m, other, code=4)
         apply(m, showing("b", 81, "own"), showing("elsewhere", 82, "other"))
+
+
+def test_a_later_host_shows_no_gateway_the_certificate_of_another(m):
+    first = gateway("infra/a", listener(80, allowedRoutes=FOR_ALL))
+    second = gateway("infra/b", listener(81, allowedRoutes=FOR_ALL))
+    first["spec"]["tls"] = {"backend": {"clientCertificateRef": {"name": "gateway"}}}
+    weft(m, "credential", "create", "ca", "-n", "shop", "--ca", "vault.pem")
+    routes = [route(f"shop/{name}", f"infra/{name}", "", rule("vault", port=8443)) for name in "ab"]
+    apply(m, first, second, policy("vault"), *routes)
+    late = m.host("late").service("a", 0, kind="gateway", namespace="infra")
+    late.service("b", 0, kind="gateway", namespace="infra").join(services="infra/a,infra/b").settle()
+    wait_until("that is a problem", lambda: "differ in tls.backend" in problems(m, "late"))
+    url = f"http://{late.ip4}:81/"
+    assert m.control.http(url).status == 503
+    second["spec"]["tls"] = first["spec"]["tls"]
+    apply(m, second)
+    wait_until("the backend is called", lambda: m.control.http(url).status == 200)
 
 
 @pytest.mark.with_envoy
