@@ -1,6 +1,7 @@
-/* Rules that refuse by an identity or a server name, where connections have no such thing. */
+/* Rules that refuse by an identity, a server name or an address that connections do not have. */
 #include "mesh/analysis/ports.h"
 
+#include "mesh/base/private_address.h"
 #include "mesh/expr/attribute.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
@@ -89,4 +90,68 @@ void connections_check(struct world *w, const struct check *c, const struct obje
         UNSAFE(c, FIND_NEVER_MATCHES, v.name,
                "the server name that a client sends does not reach a service with HTTP ports")
             ->hint = STR("match hosts, or select the gateway");
+}
+
+/* ---- addresses ---- */
+
+/* A private address is taken for that of a neighbour, which calls the service directly. A block of
+ * all addresses also has that of the gateway. */
+static bool is_of_visitors(struct str text)
+{
+    struct cidr block;
+
+    return cidr_parse(text, &block) && block.bits > 0 && !addr_is_private(&block.base);
+}
+
+/* The first block of visitors that a policy refuses by the address that connects. */
+struct refused_block {
+    struct str text;
+    const struct node *at;
+};
+
+static void note_blocks(struct refused_block *b, const struct node *at, const struct str *blocks,
+                        size_t count)
+{
+    for (size_t i = 0; i < count && b->text.n == 0; i++) {
+        if (is_of_visitors(blocks[i]))
+            *b = (struct refused_block){blocks[i], at};
+    }
+}
+
+static void note_rule(struct refused_block *b, const struct authz_rule *r, bool is_negated)
+{
+    struct attribute_ref a;
+
+    for (size_t i = 0; i < r->from_count; i++) {
+        const struct authz_source *s = &r->from[i].source;
+
+        note_blocks(b, s->node, is_negated ? s->not_ip_blocks : s->ip_blocks,
+                    is_negated ? s->not_ip_blocks_count : s->ip_blocks_count);
+    }
+    for (size_t i = 0; i < r->when_count; i++) {
+        const struct authz_condition *x = &r->when[i];
+
+        if (attribute_find(BY_KEY, x->key, &a) && a.id == ATTRIBUTE_DOWNSTREAM_DIRECT_REMOTE_IP)
+            note_blocks(b, x->node, is_negated ? x->not_values : x->values,
+                        is_negated ? x->not_values_count : x->values_count);
+    }
+}
+
+void connections_check_addresses(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct authorization_policy *p = o->spec;
+    const bool is_negated = p->action == AUTHZ_ALLOW;
+    struct refused_block b = {0};
+
+    if (world_is_partial(w) || !authorization_refuses_by(c->m, p, is_negated))
+        return;
+    for (size_t i = 0; i < p->rules_count && b.text.n == 0; i++)
+        note_rule(&b, &p->rules[i], is_negated);
+    if (b.text.n > 0 && ports_is_behind_gateway(w, o))
+        UNSAFE(c, FIND_NEVER_MATCHES, b.at,
+               "%.*s is not refused when it calls through a gateway, because the service then "
+               "sees the gateway's address",
+               STR_ARG(b.text))
+            ->hint = arena_printf(c->f->arena, "write %s, which matches both kinds of calls",
+                                  is_negated ? "notRemoteIpBlocks" : "remoteIpBlocks");
 }

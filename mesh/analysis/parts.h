@@ -294,6 +294,8 @@ bool policies_knows_domain(struct world *w, struct str domain);
 void policies_check(struct world *w, const struct check *c, const struct object *o);
 /* connections.c: report a rule that refuses by what no connection to its workloads has. */
 void connections_check(struct world *w, const struct check *c, const struct object *o);
+/* Report a refusal by ipBlocks at a service, which a visitor passes by way of a gateway. */
+void connections_check_addresses(struct world *w, const struct check *c, const struct object *o);
 void policies_check_providers(struct world *w, const struct check *c, const struct object *o);
 /* Warn if an AuthorizationPolicy asks for the passwords of a Credential that has none. */
 void policies_check_users(struct world *w, const struct check *c, const struct object *policy);

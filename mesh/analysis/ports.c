@@ -1,9 +1,11 @@
 #include "mesh/analysis/ports.h"
 
+#include "mesh/analysis/relations.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/sidecar.h"
+#include "mesh/kinds/virtual_service.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/app_protocol.h"
 
@@ -14,6 +16,7 @@ struct search {
     uint32_t port;
     bool is_thorough; /* it does not end at the first port that answers the question */
     bool has_non_http, may_know_callers;
+    bool wants_route, has_route;             /* that leads requests from a gateway to a workload */
     const struct known_workload *undeclared; /* the first with a port without a protocol */
     uint16_t undeclared_port;
     struct port_survey found;
@@ -57,6 +60,26 @@ static void add_offered(struct search *x, const struct known_workload *k, const 
     }
 }
 
+static bool leads_from_gateway(struct world *w, const struct object *routes)
+{
+    const struct virtual_service *vs = routes->spec;
+
+    return vs->gateways_count > (size_t)virtual_service_is_for_mesh(vs) &&
+           world_routes_are_binding(w, routes) && world_may_search(w, vs->http_count) &&
+           gateway_protections_forwards(vs);
+}
+
+static void find_route(struct search *x, struct str name, struct str ns)
+{
+    struct related found = {.arena = &x->w->scratch};
+
+    if (!x->wants_route || x->has_route || !world_may_search(x->w, LOOKUP_STEPS))
+        return;
+    related_add(&found, x->w->index, RELATED_DESTINATION, world_fqdn(x->w, name, ns));
+    for (size_t i = 0; i < found.list.count && !x->has_route; i++)
+        x->has_route = leads_from_gateway(x->w, found.list.items[i]);
+}
+
 static void add_documents(struct search *x, const struct known_workload *k, enum kind_id kind)
 {
     struct multimap_list list = index_in_namespace(x->w->index, kind, k->ns, &x->w->scratch);
@@ -65,15 +88,19 @@ static void add_documents(struct search *x, const struct known_workload *k, enum
     for (const struct object *o; !x->found.is_incomplete && (o = pop_last(&list));) {
         const struct labels *selector = catalog_service_selector(o);
 
-        if ((selector && labels_match(&k->labels, selector)) ||
-            (kind == KIND_SERVICE && str_eq(o->meta.name, k->name)))
-            add_offered(x, k, o);
+        if (!(selector && labels_match(&k->labels, selector)) &&
+            !(kind == KIND_SERVICE && str_eq(o->meta.name, k->name)))
+            continue;
+        add_offered(x, k, o);
+        if (kind == KIND_SERVICE)
+            find_route(x, o->meta.name, k->ns);
     }
 }
 
 static void add_service(struct search *x, const struct known_workload *k)
 {
     x->found.has_service = true;
+    find_route(x, k->name, k->ns);
     x->found.is_incomplete |= k->port_count == 0;
     for (size_t i = 0; i < k->port_count; i++) {
         add_port(x, k, &k->ports[i]);
@@ -205,6 +232,12 @@ bool ports_are_anonymous(struct world *w, const struct object *o)
 
     return s.has_gateway && !s.has_service && !s.is_incomplete &&
            !search((struct search){.w = w, .is_thorough = true}, o).may_know_callers;
+}
+
+bool ports_is_behind_gateway(struct world *w, const struct object *o)
+{
+    return !ports_survey(w, o, 0).has_gateway &&
+           search((struct search){.w = w, .is_thorough = true, .wants_route = true}, o).has_route;
 }
 
 bool ports_is_aimed(const struct object *o)

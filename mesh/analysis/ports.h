@@ -28,6 +28,8 @@ bool ports_lack_http(const struct port_survey *s);
 bool ports_are_of_http_services(struct world *w, const struct object *o);
 /* Is it certain that they are gateways with servers, of which none asks for a certificate? */
 bool ports_are_anonymous(struct world *w, const struct object *o);
+/* Are they all services, and does a gateway pass requests to one of them? */
+bool ports_is_behind_gateway(struct world *w, const struct object *o);
 bool ports_has_sidecar_ingress(struct world *w, struct str ns);
 /* Report that the workloads do not have the port. */
 void ports_report(struct world *w, const struct check *c, const struct object *o,

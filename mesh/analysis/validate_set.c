@@ -92,7 +92,7 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_PEER_AUTHENTICATION] = {selectors_check, policies_check},
     [KIND_REQUEST_AUTHENTICATION] = {selectors_check, ports_check_declared, ports_check_http},
     [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check, connections_check,
-                                   gateway_protections_check_password},
+                                   connections_check_addresses, gateway_protections_check_password},
     [KIND_TELEMETRY] = {selectors_check, policies_check_providers},
     [KIND_PROXY_CONFIG] = {selectors_check},
     [KIND_WASM_PLUGIN] = {selectors_check, extensions_check},

@@ -50,7 +50,7 @@ static const struct field target_fields[] = {
      .meaning = "Its name, in the policy's namespace."},
     {"sectionName", FIELD_STRING, SCHEMA_AT(gwapi_parent, section_name),
      .check = common_check_name, GWAPI_FREE_0_9,
-     .meaning = "Name of one port. Without it, or if no port has this name, the policy applies to "
+     .meaning = "Name of one port. Without it, or if the port is gone, the policy applies to "
                 "all ports that have no policy of their own."},
 };
 static SCHEMA(target_schema, "PolicyTargetWithSectionName", gwapi_parent, target_fields);

@@ -23,6 +23,35 @@ bool protection_rule_refuses(const struct http_rule *r)
            (r->fault && protection_abort_refuses(r->fault->abort));
 }
 
+static bool rule_denies(const struct http_rule *r)
+{
+    const struct fault_abort *a = r->fault ? r->fault->abort : NULL;
+
+    if (protection_abort_refuses(a))
+        return a->grpc_status.n > 0 || a->http_status == 401 || a->http_status == 403;
+    return r->direct_response &&
+           (r->direct_response->status == 401 || r->direct_response->status == 403);
+}
+
+static bool is_for_all_callers(const struct http_rule *r)
+{
+    bool is = r->match_count == 0;
+
+    for (const struct http_rule_match *m = r->match; !is && m < r->match + r->match_count; m++)
+        is = m->source_labels.count == 0 && m->source_namespace.n == 0 &&
+             (m->gateways_count == 0 || str_is_listed(m->gateways, m->gateways_count, STR("mesh")));
+    return is;
+}
+
+bool protection_routes_deny(const struct virtual_service *vs)
+{
+    bool does = false;
+
+    for (size_t i = 0; i < vs->http_count && !does; i++)
+        does = rule_denies(&vs->http[i]) && is_for_all_callers(&vs->http[i]);
+    return does;
+}
+
 bool protection_originates_tls(const struct client_tls *t)
 {
     return t && (t->mode == CLIENT_TLS_SIMPLE || t->mode == CLIENT_TLS_MUTUAL);

@@ -92,6 +92,7 @@
         "hosts: ['*']}]}")
 #define AT_M ROUTE("r", "hosts: [a.test], gateways: [m]", "host: web")
 
+#define SOURCE(field) "from: [{source: {" field ": [192.0.2.0/24]}}]"
 #define IN_SUBSET                                                                                  \
     NET("DestinationRule", "d",                                                                    \
         "{host: api.test, subsets: [{name: s, trafficPolicy: {tls: {mode: SIMPLE}}}]}")
@@ -104,6 +105,16 @@ static const struct row {
     enum finding_code code;
     const char *stored, *unsafe, *harmless;
 } rows[] = {
+    {FIND_NEVER_MATCHES, SERVED, DENY(SOURCE("ipBlocks")), DENY(SOURCE("remoteIpBlocks"))},
+    {FIND_NEVER_MATCHES, SERVED, DENY(SOURCE("ipBlocks")), EDGE_DENY(SOURCE("ipBlocks"))},
+    {FIND_NEVER_MATCHES, SERVED, ALLOW(SOURCE("notIpBlocks")), ALLOW(SOURCE("ipBlocks"))},
+    {FIND_NEVER_MATCHES, SERVED, DENY(WHEN("source.ip", "192.0.2.1")),
+     DENY(WHEN("source.ip", "0.0.0.0/0"))},
+    {FIND_NEVER_MATCHES, SERVED, DENY("from: [{source: {ipBlocks: [10.0.0.1, '2001:db8::1']}}]"),
+     DENY("from: [{source: {ipBlocks: [10.0.0.1, 172.31.0.0/16, 'fd00::/8', '::1']}}]")},
+    {FIND_NEVER_MATCHES, EDGE SERVICE("web", "port: 80"),
+     DENY(SOURCE("ipBlocks")) AT_EDGE("a.test", "host: more"),
+     DENY(SOURCE("ipBlocks")) CALL("host: more")},
     {FIND_UNKNOWN_HOST, API("HTTP"), TLS_TO("*.test", "SIMPLE"), TLS_TO("*.test", "SIMPLE") CLOSED},
     {FIND_NO_EFFECT, API("HTTP"), IN_SUBSET, IN_SUBSET TO_SUBSET},
     {FIND_NEVER_MATCHES, "", DENY("to: [{operation: {methods: [DELTE]}}]"),

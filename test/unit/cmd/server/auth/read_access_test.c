@@ -198,3 +198,17 @@ TEST(reading_is_limited_only_to_named_namespaces)
         CHECK_INT(server_call(&m, SENDER_ROOT, "POST", "/v1/operators", bad[i]).status / 100, 4);
     server_close(&m);
 }
+
+TEST(a_list_of_monitors_does_not_tell_which_names_other_namespaces_have)
+{
+    static const char service[] =
+        SERVICE(IN("shop", "web") ", annotations: {weft/monitors: 'ledger.bank, absent.bank'}",
+                "{ports: [{port: 8080}]}");
+    struct server_world m;
+
+    open_teams(&m);
+    CHECK(text_has(team_call(&m, SENDER_ROOT, "POST", "/v1/apply?dryRun", service, 200).text,
+                   "the monitor absent.bank"));
+    CHECK(!text_has(team_apply(&m, reader_of_own(&m), service, 200).text, "the monitor"));
+    server_close(&m);
+}
