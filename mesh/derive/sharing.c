@@ -357,6 +357,40 @@ static bool find_wildcard(const struct derivation *stored, const struct object *
     return false;
 }
 
+static bool takes_all_requests(const struct gwapi_rule *r)
+{
+    bool does = r->matches_count == 0;
+
+    for (const struct gwapi_match *m = r->matches; !does && m < r->matches + r->matches_count; m++)
+        does = m->headers_count == 0 && m->query_params_count == 0 && m->method.n == 0 &&
+               !m->grpc && m->path.value.n <= 1 &&
+               (m->path.value.n == 0 || m->path.type == GWAPI_PREFIX);
+    return does;
+}
+
+struct str sharing_find_whole_wildcard(const struct derivation *d, const struct object *route)
+{
+    const struct gwapi_route *r = route->spec;
+    bool is_whole = false;
+
+    for (size_t i = 0; i < r->rules_count && !is_whole; i++)
+        is_whole = takes_all_requests(&r->rules[i]);
+    for (size_t k = 0; is_whole && k < r->parents_count; k++) {
+        const struct gwapi_parent *p = &r->parents[k];
+        const struct source *gateway =
+            gwapi_parent_is_service(p) ? NULL : parent_gateway(d, route, p);
+
+        if (!gateway || str_eq(gateway->object->meta.ns, route->meta.ns))
+            continue;
+        for (size_t i = 0; i < r->hostnames_count; i++) {
+            if (str_has(r->hostnames[i], '*') &&
+                !has_listener(gateway, p, r->hostnames[i], route->meta.ns))
+                return r->hostnames[i];
+        }
+    }
+    return STR_NONE;
+}
+
 /* ---- conflicts ---- */
 
 static bool names_gateway(const struct object *route, struct str ns, struct str name)

@@ -63,3 +63,7 @@ const struct object *sharing_find_borrower(const struct derivation *stored,
 bool sharing_find_intrusion(const struct derivation *before, const struct derivation *after,
                             const struct object *route, struct arena *a,
                             struct sharing_conflict *out);
+
+/* Return a wildcard for all of whose paths the route applies at a Gateway of another namespace,
+ * although its own namespace has no listener for it there. The text is empty if there is none. */
+struct str sharing_find_whole_wildcard(const struct derivation *d, const struct object *route);

@@ -172,11 +172,16 @@ static int join_instances(struct registration *g, const struct registry_workload
     return 0;
 }
 
-/* Services that only a document defines have no row, but they have a virtual address. */
+/* A service that only a document defines has no row, and an unused one may have no address. */
 static bool has_namesake(struct registration *g, struct str ns, struct str name)
 {
+    const struct registry_service *s;
     const struct map_entry *e;
 
+    for (size_t i = 0; (s = registry_service_each(g->r, &i));) {
+        if (str_eq(s->name, name) && !str_eq(s->ns, ns))
+            return true;
+    }
     for (size_t i = 0; (e = map_each(&g->r->vips, &i));) {
         struct str rest = e->key, home, label;
 

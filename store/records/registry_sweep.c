@@ -21,6 +21,7 @@ struct sweep {
     struct store_txn *txn;
     unsigned commits;
     bool has_marks;
+    struct map namespaces; /* in which a host has a grant; filled on first use */
 };
 
 int registry_load_clock(struct registry *r, struct err *err)
@@ -84,6 +85,23 @@ static bool is_kept(const struct registry *r, const struct registry_service *row
     return row->owner.n == 0 || is_reserved(r, row, row->name) || is_reserved(r, row, row->account);
 }
 
+/* If it were no longer listed, NAME.mesh would lead its namespace to the service of another. */
+static bool hides_namesake(struct sweep *s, const struct registry_service *row)
+{
+    const struct registry_host *h;
+
+    if (!row->yields_name || row->port_count == 0)
+        return false;
+    if (s->namespaces.count == 0) {
+        map_put(&s->namespaces, STR("*"), s); /* so that it is filled only once */
+        for (size_t i = 0; (h = registry_host_each(s->r, &i));) {
+            for (size_t k = 0; h->state == REGISTRY_ACTIVE && k < h->grant_count; k++)
+                map_put(&s->namespaces, h->grants[k].ns, s);
+        }
+    }
+    return map_get(&s->namespaces, row->ns);
+}
+
 /* A name that was granted or is reserved keeps a row without ports, which is not published. Without
  * the row, another host could become that service, or its owner could not return to it. */
 static void sweep_service(struct sweep *s, const struct service *service)
@@ -95,7 +113,7 @@ static void sweep_service(struct sweep *s, const struct service *service)
             put_service(s, row, 0);
         return;
     }
-    if (row.port_count == 0 && is_kept(s->r, &row))
+    if ((row.port_count == 0 && is_kept(s->r, &row)) || hides_namesake(s, &row))
         return;
     s->has_marks = true;
     if (!row.unused_ms || service->was_offered) {
@@ -180,6 +198,8 @@ static void collect(struct sweep *s)
 
     for (size_t i = 0; !is_full(s) && (e = map_each(&s->r->services, &i));)
         sweep_service(s, e->value);
+    map_done(&s->namespaces);
+    s->namespaces = (struct map){0};
     for (size_t i = 0; !is_full(s) && (e = map_each(&s->r->vips, &i));)
         sweep_vip(s, e->key, e->value, crowded_mark);
 }

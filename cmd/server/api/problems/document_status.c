@@ -3,11 +3,15 @@
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/derive/sharing.h"
 #include "mesh/derive/verdicts.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/namespace_list.h"
 #include "mesh/snapshot/snapshot.h"
 #include "pki/cert.h"
+#include "store/records/operator_rows.h"
+#include "store/records/revision.h"
 
 #define DOCUMENTS_SHOWN 5u /* as problems, and as many as notes */
 
@@ -121,6 +125,81 @@ struct node *document_status(const struct api *api, const struct map *elsewhere,
     return derive_status(publish_derivation(api->server->publish), m, &facts, a);
 }
 
+/* ---- wildcards of editors ---- */
+
+/* The credentials of teams' editors: their namespaces, and their names in the history. */
+struct editors {
+    bool is_read;
+    struct map namespaces, actors;
+};
+
+static void read_editors(struct server_state *s, struct editors *e, struct arena *a)
+{
+    struct operator_row *rows;
+    struct err ignored; /* status reports a store that cannot be read */
+    size_t count;
+
+    e->is_read = true;
+    if (operator_row_list(s->store, a, &rows, &count, &ignored))
+        return;
+    for (size_t i = 0; i < count; i++) {
+        struct str rest = rows[i].namespaces, ns;
+
+        if (!str_eq(rows[i].role, STR("edit")) || rest.n == 0 || str_eq(rest, STR("*")))
+            continue;
+        map_put(&e->actors, operator_row_actor(&rows[i], a), e);
+        while (str_next(&rest, ',', &ns))
+            map_put(&e->namespaces, ns, e);
+    }
+}
+
+/* If the history no longer has the author, it may have been an editor. */
+static bool is_of_editor(struct server_state *s, struct editors *e, const struct object_meta *m,
+                         struct arena *a)
+{
+    const struct revision_object *stored =
+        revision_get(s->revisions, str_from(m->kind->name), m->ns, m->name);
+    struct revision_entry entry;
+    struct err ignored;
+
+    if (!e->is_read)
+        read_editors(s, e, a);
+    return stored && map_get(&e->namespaces, m->ns) &&
+           (revision_find(s->revisions, stored->revision, a, &entry, &ignored) ||
+            map_get(&e->actors, entry.who));
+}
+
+/* Before release 0.9.0, an editor could take a wildcard. */
+static void check_wildcards(struct server_state *server, const struct derivation *d,
+                            struct problems *p)
+{
+    struct editors editors = {0};
+    const struct source *s;
+    struct arena a;
+
+    arena_init(&a);
+    for (size_t i = 0, shown = 0; shown < DOCUMENTS_SHOWN && (s = derivation_source_at(d, i));
+         i++) {
+        const struct object_meta *m = &s->object->meta;
+        const struct str host =
+            kind_is_route(m->kind->id) ? sharing_find_whole_wildcard(d, s->object) : STR_NONE;
+
+        if (host.n == 0 || !is_of_editor(server, &editors, m, &a))
+            continue;
+        shown++;
+        problems_add(p, PROBLEM_UNSAFE_DOCUMENT,
+                     "%.*s gives a team all of %.*s at a shared Gateway: name its hosts, or add a "
+                     "listener with that hostname which admits only " GWAPI_NAMESPACE_LABEL
+                     ": %.*s",
+                     STR_ARG(object_label(&a, m)), STR_ARG(host), STR_ARG(m->ns));
+    }
+    map_done(&editors.namespaces);
+    map_done(&editors.actors);
+    arena_done(&a);
+}
+
+/* ---- all documents ---- */
+
 void document_status_problems(const struct api *api, const struct map *elsewhere,
                               struct problems *p)
 {
@@ -151,4 +230,5 @@ void document_status_problems(const struct api *api, const struct map *elsewhere
         arena_done(&a);
     }
     arena_done(&hosts);
+    check_wildcards(api->server, d, p);
 }

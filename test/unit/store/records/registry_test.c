@@ -631,6 +631,30 @@ TEST(a_service_that_nobody_offers_is_forgotten_but_a_granted_name_stays_reserved
     world_close(&w);
 }
 
+TEST(a_short_name_does_not_pass_to_another_team_when_a_service_is_unused)
+{
+    struct world w = world_open();
+    struct registry *r = open_registry(&w);
+    struct str bank = join(&w, "a", PIN_A, "bank/*/*"), shop = join(&w, "b", PIN_B, "shop/*/*");
+    struct registry_workload first = offer("bank", "db"), later = offer("shop", "db");
+
+    OK(registry_register(r, bank, &first, 1, NOW, NULL, NULL, &w.err));
+    OK(registry_register(r, bank, NULL, 0, NOW, NULL, NULL, &w.err));
+    release(&w, r, "");
+    release(&w, r, "");
+    CHECK_INT(registry_vip_count(r), 0);
+    OK(registry_register(r, shop, &later, 1, NOW, NULL, NULL, &w.err));
+    CHECK(registry_service(r, STR("shop"), STR("db"))->yields_name);
+    OK(registry_register(r, shop, NULL, 0, NOW, NULL, NULL, &w.err));
+    release(&w, r, "");
+    CHECK_INT(registry_service(r, STR("shop"), STR("db"))->port_count, 1);
+    OK(registry_host_delete(r, shop, NULL, &w.err));
+    release(&w, r, "");
+    CHECK_INT(registry_service(r, STR("shop"), STR("db"))->port_count, 0);
+    registry_close(r);
+    world_close(&w);
+}
+
 /* Rows as another server's registration, or a restore, would bring them. */
 TEST(an_address_that_changes_reaches_its_service_and_no_other)
 {

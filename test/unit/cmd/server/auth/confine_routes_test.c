@@ -150,6 +150,40 @@ static void check_edit(struct teams *t, const char *stored, const char *document
         fail_msg("%s%s%.*s", stored, document, STR_ARG(r.text));
 }
 
+#define TEAM_GATEWAY(more)                                                                         \
+    API("Gateway", IN("infra", "edge"),                                                            \
+        "{gatewayClassName: c, listeners: [{name: all, port: 80, protocol: HTTP, allowedRoutes: "  \
+        "{namespaces: {from: All}}}" more "]}")
+#define OWN_LISTENER                                                                               \
+    ", {name: own, port: 80, protocol: HTTP, hostname: '*.test', allowedRoutes: {namespaces: "     \
+    "{from: Selector, selector: {matchLabels: {kubernetes.io/metadata.name: depot}}}}}"
+#define WILD_ROUTE(path, port)                                                                     \
+    API("HTTPRoute", IN("depot", "wild"),                                                          \
+        "{parentRefs: [{name: edge, namespace: infra}], hostnames: ['*.test'], rules: [{matches: " \
+        "[{path: {value: " path "}}], backendRefs: [{name: web, port: " port "}]}]}")
+
+static bool names_wildcard(struct teams *t)
+{
+    return text_has(server_get(&t->m, SENDER_ROOT, "/v1/status").text, "gives a team all of");
+}
+
+TEST(a_whole_wildcard_of_an_editor_is_a_problem_until_the_team_has_a_listener)
+{
+    struct teams t;
+
+    open_teams(&t);
+    server_apply(&t.m, TEAM_GATEWAY("") WILD_ROUTE("/", "80"));
+    CHECK(!names_wildcard(&t));
+    team_apply(&t.m, t.editor, WILD_ROUTE("/", "81"), 200);
+    CHECK(names_wildcard(&t));
+    server_apply(&t.m, TEAM_GATEWAY(OWN_LISTENER));
+    CHECK(!names_wildcard(&t));
+    server_apply(&t.m, TEAM_GATEWAY(""));
+    team_apply(&t.m, t.editor, WILD_ROUTE("/depot", "81"), 200);
+    CHECK(!names_wildcard(&t));
+    server_close(&t.m);
+}
+
 static const char *document_with(struct arena *a, bool is_route, const char *ns, const char *name,
                                  struct match m)
 {
