@@ -29,6 +29,18 @@ static bool has_person_id(struct people *p, uint32_t user)
            account_is_person(user, atomic_load_explicit(&p->first_id, memory_order_relaxed));
 }
 
+static void begin_change(struct people *p)
+{
+    (void)pthread_mutex_lock(&p->change_lock);
+    (void)pthread_mutex_lock(&p->lock);
+}
+
+static void end_change(struct people *p)
+{
+    (void)pthread_mutex_unlock(&p->lock);
+    (void)pthread_mutex_unlock(&p->change_lock);
+}
+
 /* ---- the programs ---- */
 
 static void find_unit(uint64_t group, char out[OWNER_UNIT_BYTES])
@@ -67,38 +79,44 @@ static void find_listener(struct people *p, struct program *x)
 }
 
 struct search {
-    struct program *program;
+    const struct program *program;
     uint32_t wanted, own_id;
-    bool has_wanted;
+    uint32_t worker;
+    bool has_any;
 };
 
 /* Nobody else can bind a socket to the program's address, but the agent's have it too. */
 static void note_accepted(const struct sockdiag_socket *s, void *arg)
 {
     struct search *search = arg;
-    struct program *x = search->program;
 
-    if (search->has_wanted || s->inode == 0 || s->uid == search->own_id ||
-        !addr_eq(&s->local, &x->at))
+    if ((search->has_any && search->worker == search->wanted) || s->inode == 0 ||
+        s->uid == search->own_id || !addr_eq(&s->local, &search->program->at))
         return;
-    search->has_wanted = s->uid == search->wanted;
-    x->worker = s->uid;
-    x->accepted = x->inode;
+    search->has_any = true;
+    search->worker = s->uid;
 }
 
 /* Note an account that has accepted a connection of root's socket, `wanted` if possible. */
 static void find_worker(struct people *p, struct program *x, uint32_t wanted)
 {
-    struct search search = {x, wanted, p->own_id, false};
+    struct search search = {.program = x, .wanted = wanted, .own_id = p->own_id};
     struct err ignored; /* as above */
 
-    if (x->inode && x->user == 0)
-        (void)!sockdiag_list_at_port(&p->sockets, x->at.port, note_accepted, &search, &ignored);
+    if (!x->inode || x->user != 0)
+        return;
+    (void)pthread_mutex_unlock(&p->lock);
+    (void)!sockdiag_list_at_port(&p->sockets, x->at.port, note_accepted, &search, &ignored);
+    (void)pthread_mutex_lock(&p->lock);
+    if (search.has_any) {
+        x->worker = search.worker;
+        x->accepted = x->inode;
+    }
 }
 
 void people_refresh(struct people *p)
 {
-    (void)pthread_mutex_lock(&p->lock);
+    begin_change(p);
     for (size_t i = 0; i < p->count; i++) {
         struct program *x = &p->programs[i];
 
@@ -106,13 +124,13 @@ void people_refresh(struct people *p)
         if (x->worker && x->accepted != x->inode) /* it has restarted, maybe with another account */
             find_worker(p, x, x->worker);
     }
-    (void)pthread_mutex_unlock(&p->lock);
+    end_change(p);
 }
 
 void people_set(struct people *p, struct str name, const struct program *programs, size_t count)
 {
     assert(count <= PEOPLE_PROGRAMS_MAX);
-    (void)pthread_mutex_lock(&p->lock);
+    begin_change(p);
     p->programs = mem_realloc(p->programs, (count + 1) * sizeof(*programs));
     p->count = count;
     for (size_t i = 0; i < count; i++)
@@ -124,7 +142,7 @@ void people_set(struct people *p, struct str name, const struct program *program
         if (is_shared(p->units[i]))
             p->units[i][0] = 0;
     }
-    (void)pthread_mutex_unlock(&p->lock);
+    end_change(p);
 }
 
 size_t people_list(struct people *p, struct program out[PEOPLE_PROGRAMS_MAX])
@@ -222,14 +240,16 @@ static bool is_behind_program(struct people *p, const struct socket_owner *calle
 {
     struct front_search search = {p, NULL};
     struct people_group *group = find_group(p, caller->group);
-    const char *unit = group->unit;
-    int64_t *due_ms = *unit ? &group->due_ms : &p->behind_due_ms;
-    char subject[32];
+    int64_t *due_ms = *group->unit ? &group->due_ms : &p->behind_due_ms;
+    char subject[32], unit[OWNER_UNIT_BYTES];
 
     if (p->count == 0 || now_ms < *due_ms)
         return false;
+    str_fit(unit, sizeof(unit), str_from(group->unit)); /* the group may be replaced meanwhile */
     *due_ms = now_ms + (*unit ? SEARCH_PAUSE_MS : BEHIND_PAUSE_MS);
+    (void)pthread_mutex_unlock(&p->lock);
     local_clients_list(&p->sockets, caller->user, note_client, &search);
+    (void)pthread_mutex_lock(&p->lock);
     (void)snprintf(subject, sizeof(subject), "user %u", caller->user);
     if (search.found && *unit) {
         uint32_t *behind = search.found->behind;
@@ -242,8 +262,8 @@ static bool is_behind_program(struct people *p, const struct socket_owner *calle
     if (search.found || *unit)
         problem_raise_on(str_from(subject), PROBLEM_NOTE,
                          "user %u%s%s calls as the host, and not as service %.*s: if it runs the "
-                         "service's application, set run_as = %u for the service; root and all "
-                         "other accounts then call as the host",
+                         "service's application, set run_as = %u for the service in services.d, or "
+                         "default_caller = true to include all accounts, and run weft agent reload",
                          caller->user, *unit ? " in " : "", unit, STR_ARG(p->name), caller->user);
     return false;
 }
@@ -284,22 +304,28 @@ bool people_have(struct people *p, struct owners *o, const struct socket_owner *
         return false;
     (void)pthread_mutex_lock(&p->lock);
     is_person = !is_program(p, o, caller) && !is_known_application(p, caller);
-    for (size_t i = 0; is_person && i < p->count; i++) /* it may have just begun to listen */
-        find_listener(p, &p->programs[i]);
-    is_person = is_person && !is_program(p, o, caller) && !serves_calls(p, caller, now_ms) &&
-                !is_behind_program(p, caller, now_ms);
     (void)pthread_mutex_unlock(&p->lock);
+    if (!is_person)
+        return false;
+    begin_change(p);
+    for (size_t i = 0; i < p->count; i++) /* it may have just begun to listen */
+        find_listener(p, &p->programs[i]);
+    is_person = !is_program(p, o, caller) && !is_known_application(p, caller) &&
+                !serves_calls(p, caller, now_ms) && !is_behind_program(p, caller, now_ms);
+    end_change(p);
     return is_person;
 }
 
 void people_init(struct people *p)
 {
     *p = (struct people){.first_id = account_first_person(STR_NONE), .own_id = geteuid()};
+    (void)pthread_mutex_init(&p->change_lock, NULL);
     (void)pthread_mutex_init(&p->lock, NULL);
 }
 
 void people_done(struct people *p)
 {
+    (void)pthread_mutex_destroy(&p->change_lock);
     (void)pthread_mutex_destroy(&p->lock);
     sockdiag_close(&p->sockets);
     mem_free(p->programs);

@@ -13,7 +13,8 @@
  * Flow:      cmd/agent sets the programs, has them looked at now and then, and saves the findings.
  *            proxy/http/client.c asks once for each connection. People have rules of their own,
  *            which are compiled when the first one calls and asks for PEOPLE_KEY.
- * Threads:   any. A system account needs no lock and no system call.
+ * Threads:   any. A system account needs no lock and no system call, and a known program does
+ *            not wait for a search.
  * Limits:    PEOPLE_PROGRAMS_MAX, PEOPLE_BEHIND_MAX.
  */
 #pragma once
@@ -59,7 +60,8 @@ struct people {
     _Atomic uint32_t first_id; /* account_first_person() */
     atomic_bool reads_tos;     /* capture sets it in each SYN: see owner_read_syn() */
     uint32_t own_id;
-    pthread_mutex_t lock; /* for the rest */
+    pthread_mutex_t change_lock; /* to use `sockets` or change the programs; it is taken first */
+    pthread_mutex_t lock;        /* for the rest; it is released while the kernel lists sockets */
     struct program *programs;
     size_t count;
     struct str name;                 /* of the service; owned */

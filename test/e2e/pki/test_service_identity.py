@@ -339,6 +339,7 @@ def test_a_policy_that_refuses_the_service_refuses_its_people_too(clean, lone):
         got = curl(lone, PERSON, "http://vault:8080/", "-o", "/dev/null", "-w", "%{http_code}")
         assert got == status, (action, source)
         assert ("hello" in run(lone, PERSON, *send).communicate()[0]) == (status == "200"), (action, source)
+        assert ("set run_as or default_caller" in curl(lone, PERSON, "http://vault:8080/")) == (status == "403")
 
 
 @pytest.mark.parametrize("user,address", [(52021, "('127.0.0.1', 3000)"), (52022, "'\\0application'")])
