@@ -102,6 +102,17 @@ static bool holds_all(const struct node *item, struct str terms, struct arena *a
     return true;
 }
 
+static bool may_hold(const struct node *facts, struct str terms, struct arena *a)
+{
+    struct str name = STR_NONE;
+    const struct node *list = str_next(&terms, ' ', &name) ? node_get(facts, name) : NULL;
+    const struct node *item = list ? list->first : NULL;
+
+    while (item && !holds_all(item, terms, a))
+        item = item->next;
+    return !list || item;
+}
+
 /* Name a document, a service, its endpoints, a host, or a part of an agent's configuration. */
 static struct str name_of(const struct node *item, struct arena *a)
 {
@@ -127,12 +138,20 @@ struct upgrade_matches upgrade_query_run(const struct node *facts, const char *q
     struct upgrade_matches m = {.names = node_new(a, NODE_LIST)};
     struct str rest = str_from(query), terms;
     struct map seen = {0};
+    bool has_premise = false, is_met = false;
 
     while (str_next(&rest, ';', &terms)) {
         const struct node *list;
         struct str list_name = STR_NONE;
 
         terms = str_trim(terms);
+        if (str_starts(terms, STR("if "))) {
+            has_premise = true;
+            is_met = is_met || may_hold(facts, str_sub(terms, strlen("if "), terms.n), a);
+            continue;
+        }
+        if (has_premise && !is_met)
+            break;
         (void)str_next(&terms, ' ', &list_name); /* without one, no list is found */
         list = node_get(facts, list_name);
         m.lacks_list |= !list;

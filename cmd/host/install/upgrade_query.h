@@ -13,6 +13,9 @@
  * A path that crosses a list holds if it does for any element. An alternative without terms holds
  * for every item, and names none.
  *
+ * An alternative that begins with "if" names nothing. The alternatives after it count only if it
+ * or another "if" holds, or the facts lack its list.
+ *
  * Ownership: results are in the arena.
  * Threads:   pure, any.
  */

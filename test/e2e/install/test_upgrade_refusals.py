@@ -102,7 +102,7 @@ def test_a_gateway_with_the_proxy_protocol_is_refused_until_its_balancer_is_list
 def test_upgrade_check_refuses_until_the_level_is_raised(monkeypatch):
     new = binary()
     people = "Programs with a person's account call from a host that has a service"
-    accepted = ("", [people]), ("", [people])
+    accepted = ("", []), ("", [people])
 
     def check(host):
         done, text = host.run(new, "upgrade", "check", "-o", "json"), host.run(new, "upgrade", "check")
@@ -126,7 +126,7 @@ def test_upgrade_check_refuses_until_the_level_is_raised(monkeypatch):
         for keys in {"compatibility_level": None}, {"compatibility_level": "0.6"}:
             restart(**keys)
             refusal, outages = check(control)
-            assert STEP in refusal and outages == ["The compatibility level is below 0.7", people]
+            assert STEP in refusal and outages == ["The compatibility level is below 0.7"]
             wait_until("the host refuses", lambda: LOW_AGENT in check(web)[0])
         set_keys(control, "server.ini", compatibility_level="0.7")
         assert "still runs with compatibility level 0.6" in check(control)[0]

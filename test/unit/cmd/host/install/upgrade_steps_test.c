@@ -42,6 +42,9 @@ TEST(a_query_names_the_items_that_pass_all_terms)
         {"documents metadata~caCrl", NULL},
         {"hosts grants~/*", "a"},
         {"tokens usesLeft", NULL},
+        {"if documents kind=Sidecar; services name=web", NULL},
+        {"if documents kind=Sidecar; if documents kind=Gateway; services name=web", "n/web"},
+        {"if operators role=edit; services name=web", "n/web"},
     };
     struct arena a;
 
@@ -137,6 +140,8 @@ TEST(every_condition_names_lists_kinds_and_fields_that_exist)
 
         while (str_next(&rest, ';', &terms)) {
             terms = str_trim(terms);
+            if (str_starts(terms, STR("if ")))
+                terms = str_sub(terms, strlen("if "), terms.n);
             CHECK(str_next(&terms, ' ', &list));
             CHECK(str_has_word(STR("status documents unsafe services endpoints hosts tokens "
                                    "operators machine agent people listeners clusters extensions"),
