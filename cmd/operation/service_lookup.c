@@ -1,7 +1,5 @@
 #include "cmd/operation/service_lookup.h"
 
-#include <ctype.h>
-
 #include "cmd/cli/get_pages.h"
 #include "cmd/cli/tell.h"
 #include "mesh/base/limits.h"
@@ -112,9 +110,8 @@ int service_require(struct call *c, struct str name, bool may_guess, const struc
 struct str service_name_identity(struct call *c, struct str identity, struct str trust_domain)
 {
     const struct str prefix = arena_printf(&c->arena, "%.*s/ns/", STR_ARG(trust_domain));
-    struct str account = identity, ns, word;
+    struct str account = identity, ns, word, id;
     struct err ignored;
-    char *id;
 
     if (str_starts(account, STR("spiffe://")))
         account = str_sub(account, strlen("spiffe://"), account.n);
@@ -123,12 +120,10 @@ struct str service_name_identity(struct call *c, struct str identity, struct str
     account = str_sub(account, prefix.n, account.n);
     if (!str_cut(&account, '/', &ns) || !str_cut(&account, '/', &word))
         return identity;
-    if (str_starts(account, STR("host-")) && identity_label_ok(account)) {
-        id = ARENA_ARRAY(&c->arena, account.n, char);
-        for (size_t i = strlen("host-"); i < account.n; i++)
-            id[i - strlen("host-")] = (char)toupper((unsigned char)account.p[i]);
-        if (call_send(c, "GET", arena_printf(&c->arena, "/v1/hosts/%s", id), "application/json",
-                      NULL, STR_NONE, &ignored))
+    id = identity_host_of_account(account, &c->arena);
+    if (id.n > 0) {
+        if (call_send(c, "GET", arena_printf(&c->arena, "/v1/hosts/%.*s", STR_ARG(id)),
+                      "application/json", NULL, STR_NONE, &ignored))
             c->status = 0;
         if (c->status == 200)
             return arena_printf(&c->arena, "host:%.*s", STR_ARG(node_text(c->root, "name")));

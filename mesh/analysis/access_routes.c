@@ -4,6 +4,7 @@
  * the mesh could send such a request there itself. */
 #include "mesh/analysis/access_parts.h"
 #include "mesh/base/bounded.h"
+#include "mesh/kinds/protection.h"
 
 struct rule {
     const struct node *match;   /* NULL: all requests */
@@ -39,12 +40,21 @@ static bool matches_all(const struct node *match)
     return !match || n;
 }
 
-/* A fault for a part of the requests is a test, and keeps nobody out. */
-static bool aborts_all(const struct node *rule)
+static bool abort_refuses(const struct node *abort)
 {
-    const struct str percent = node_text(rule, "fault.abort.percentage.value");
+    struct percent share = {.value = (double)node_uint(abort, "percentage.value")};
 
-    return node_path(rule, "fault.abort") && (percent.n == 0 || str_eq(percent, STR("100")));
+    return protection_abort_refuses(
+        &(struct fault_abort){.http_status = (int32_t)node_uint(abort, "httpStatus"),
+                              .grpc_status = node_text(abort, "grpcStatus"),
+                              .percentage = node_path(abort, "percentage") ? &share : NULL});
+}
+
+static bool response_refuses(const struct node *response)
+{
+    struct http_direct_response r = {.status = (uint32_t)node_uint(response, "status")};
+
+    return protection_rule_refuses(&(struct http_rule){.direct_response = &r});
 }
 
 static bool is_one_path(const struct node *match)
@@ -83,7 +93,7 @@ static struct rule read_rule(const struct node *rule, bool is_at_gateway, struct
 {
     struct node *effects = node_new(a, NODE_MAP);
     const struct node *match = NULL, *targets = NULL;
-    const bool aborts = aborts_all(rule);
+    const bool aborts = abort_refuses(node_path(rule, "fault.abort"));
     bool refuses;
 
     for (const struct node *n = rule->first; n; n = n->next) {
@@ -95,7 +105,7 @@ static struct rule read_rule(const struct node *rule, bool is_at_gateway, struct
             node_set(effects, n->key, node_copy(a, n));
     }
     refuses = is_at_gateway ? !targets && !node_path(rule, "delegate")
-                            : node_uint(rule, "directResponse.status") >= 400;
+                            : response_refuses(node_path(rule, "directResponse"));
     return (struct rule){.match = matches_all(match) ? NULL : match,
                          .effects = effects,
                          .targets = access_texts(targets, a),

@@ -8,6 +8,7 @@
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/telemetry.h"
+#include "mesh/schema/identity.h"
 #include "mesh/snapshot/policy.h"
 
 /* ---- callers ---- */
@@ -54,8 +55,8 @@ static void check_account_of(struct world *w, const struct check *c, const struc
     (void)str_cut(&q.account, '/', &q.ns); /* the namespace is optional */
     if (!is_own && trusts_other(w, STR_NONE))
         return;
-    if (str_starts(q.account, STR("host-"))) {
-        const struct str id = str_sub(q.account, strlen("host-"), q.account.n);
+    if (str_starts(q.account, STR(IDENTITY_HOST_ACCOUNT))) {
+        const struct str id = identity_host_of_account(q.account, &w->scratch);
 
         if (w->scope->has_member && !w->scope->has_member(w->scope->arg, id))
             WARN_AS(c, FIND_UNKNOWN_CALLER, at,

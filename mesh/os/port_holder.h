@@ -13,6 +13,12 @@ bool port_is_open(const struct addr *at); /* does any program listen there? */
  * SO_REUSEPORT, a bind succeeds and takes its connections. */
 bool port_is_shared(const struct addr *at);
 
+/* SSH, DNS and LLMNR belong to the system, and are never proposed as services. */
+static inline bool port_is_of_system(uint16_t port)
+{
+    return port == 22 || port == 53 || port == 5355;
+}
+
 struct port_listener {
     struct addr at;
     int process;                 /* 0: it is hidden */

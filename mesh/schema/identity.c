@@ -1,5 +1,7 @@
 #include "mesh/schema/identity.h"
 
+#include "mesh/base/arena.h"
+
 /* Sizes from SPIFFE-ID.md sections 2.1 and 2.3. */
 /* Limit (Certificates): Size of a SPIFFE identity. If exceeded: It is refused. */
 #define IDENTITY_MAX_BYTES 2048u
@@ -165,4 +167,17 @@ void identity_allowed_pin(struct str host_pin, struct str ns, struct str account
     buf_printf(&name, "+%.*s/%.*s", STR_ARG(ns), STR_ARG(account));
     identity_holding_pin(host_pin, buf_str(&name), out);
     buf_done(&name);
+}
+
+struct str identity_host_of_account(struct str account, struct arena *a)
+{
+    const struct str id = str_sub(account, strlen(IDENTITY_HOST_ACCOUNT), account.n);
+    char *upper;
+
+    if (!str_starts(account, STR(IDENTITY_HOST_ACCOUNT)) || !identity_label_ok(account))
+        return STR_NONE;
+    upper = ARENA_ARRAY(a, id.n + 1, char);
+    for (size_t i = 0; i < id.n; i++)
+        upper[i] = (char)(id.p[i] >= 'a' && id.p[i] <= 'z' ? id.p[i] - 'a' + 'A' : id.p[i]);
+    return (struct str){upper, id.n};
 }

@@ -15,6 +15,8 @@
 #include "mesh/base/hash.h"
 #include "mesh/base/str.h"
 
+struct arena;
+
 enum identity_kind { IDENTITY_OTHER, IDENTITY_SERVICE, IDENTITY_HOST, IDENTITY_SERVER };
 
 struct identity {
@@ -38,6 +40,10 @@ void identity_holding_pin(struct str host_pin, struct str name, uint8_t out[HASH
 #define IDENTITY_ALLOW_LIST "*/*"
 void identity_allowed_pin(struct str host_pin, struct str ns, struct str account,
                           uint8_t out[HASH_BYTES]);
+/* The account of a host's own programs is this and the host's ID in lower case. */
+#define IDENTITY_HOST_ACCOUNT "host-"
+/* Return the ID of the host that has the account, or an empty text. */
+struct str identity_host_of_account(struct str account, struct arena *a);
 bool identity_trust_domain_ok(struct str trust_domain);
 /* A DNS-1123 label, as namespaces, accounts and service names are. */
 bool identity_label_ok(struct str label);

@@ -1,7 +1,5 @@
 #include "store/records/caller_rows.h"
 
-#include <ctype.h>
-
 #include "mesh/schema/identity.h"
 #include "store/records/registry.h"
 #include "store/records/row.h"
@@ -107,25 +105,20 @@ int caller_rows_add(struct store *s, const struct caller_row *calls, size_t coun
 
 bool caller_rows_has_left(struct store *s, struct str trust_domain, struct str pair)
 {
-    const struct str prefix = STR("host-");
-    char host[REGISTRY_ID_MAX];
     struct identity id;
     struct store_kv kv;
-    struct str service;
+    struct str service, host;
     struct err ignored; /* the row stays */
     struct arena a;
     bool has_left;
 
     if (!str_cut(&pair, ' ', &service) || identity_parse(pair, &id, &ignored) ||
-        id.kind != IDENTITY_SERVICE || !str_eq(id.trust_domain, trust_domain) ||
-        !str_starts(id.account, prefix) || id.account.n != prefix.n + sizeof(host) - 1)
+        id.kind != IDENTITY_SERVICE || !str_eq(id.trust_domain, trust_domain))
         return false;
-    for (size_t i = 0; i < sizeof(host) - 1; i++)
-        host[i] = (char)toupper((unsigned char)id.account.p[prefix.n + i]);
     arena_init(&a);
-    has_left = store_get(s, registry_host_path(&a, (struct str){host, sizeof(host) - 1}), &a, &kv,
-                         &ignored) == 0 &&
-               !kv.mod_seq;
+    host = identity_host_of_account(id.account, &a);
+    has_left = host.n == REGISTRY_ID_MAX - 1 &&
+               store_get(s, registry_host_path(&a, host), &a, &kv, &ignored) == 0 && !kv.mod_seq;
     arena_done(&a);
     return has_left;
 }

@@ -6,6 +6,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/os/log.h"
+#include "mesh/os/port_holder.h"
 #include "mesh/os/sockdiag.h"
 #include "proxy/proxy.h"
 #include "proxy/telemetry/calls/record_query.h"
@@ -23,12 +24,6 @@ struct port_search {
     struct json_writer *writer;
     struct map written; /* a set of ports, which may have many sockets */
 };
-
-/* SSH, DNS and LLMNR belong to the system, and are never proposed as services. */
-static bool is_of_system(uint16_t port)
-{
-    return port == 22 || port == 53 || port == 5355;
-}
 
 static bool is_in_mesh(struct agent_state *a, const struct addr *at)
 {
@@ -55,7 +50,7 @@ static void write_if_outside(const struct sockdiag_socket *s, void *arg)
     struct port_search *x = arg;
     char at[ADDR_TEXT_MAX];
 
-    if (addr_is_loopback(&s->local) || is_of_system(s->local.port) ||
+    if (addr_is_loopback(&s->local) || port_is_of_system(s->local.port) ||
         is_in_mesh(x->agent, &s->local) || x->written.count >= RECORD_QUERY_LIMIT ||
         !note_port(x, s->local.port))
         return;

@@ -16,7 +16,6 @@
 /* Limit (Hosts): Listening sockets that `weft service discover` reads.
  * If exceeded: Further ones are not listed. */
 #define LISTENERS_MAX 4096u
-#define LLMNR_PORT    5355
 
 const struct flag services_dir_flags[3] = {
     JSON_FLAG,
@@ -110,8 +109,7 @@ static bool is_registered(const struct files *x, const struct addr *at)
 /* SSH with its tunnels, name resolution and weft's own ports are never proposed. */
 static bool is_excluded(const struct files *x, const struct port_listener *l)
 {
-    return l->at.port == 22 || l->at.port == 53 || l->at.port == LLMNR_PORT ||
-           agent_has_port(&x->settings, l->at.port) ||
+    return port_is_of_system(l->at.port) || agent_has_port(&x->settings, l->at.port) ||
            str_has_word(STR("ssh sshd sshd-session weft"), str_from(l->program));
 }
 

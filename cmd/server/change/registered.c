@@ -1,7 +1,5 @@
 #include "cmd/server/change/registered.h"
 
-#include <ctype.h>
-
 #include "cmd/cli/credential.h"
 #include "cmd/server/publish/label_grants.h"
 #include "mesh/kinds/gateway.h"
@@ -28,18 +26,11 @@ static bool knows_host(void *arg, struct str fqdn, struct str ns)
     return find_service(arg, fqdn) != NULL;
 }
 
-/* An account has the ID in lower case. */
 static bool has_member(void *arg, struct str id)
 {
     const struct server_state *s = arg;
-    const struct registry_host *h;
-    char upper[REGISTRY_ID_MAX];
+    const struct registry_host *h = registry_host(s->registry, id);
 
-    if (id.n > sizeof(upper))
-        return false;
-    for (size_t i = 0; i < id.n; i++)
-        upper[i] = (char)toupper((unsigned char)id.p[i]);
-    h = registry_host(s->registry, (struct str){upper, id.n});
     return h && h->state != REGISTRY_EJECTED;
 }
 

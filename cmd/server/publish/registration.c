@@ -38,11 +38,17 @@ static void refuse(struct registration *o, struct str ns, struct str service, co
                          arena_str(&o->arena, str_from(detail))};
 }
 
-static bool would_be_guarded(struct server_state *s, const struct local_service *svc)
+/* Limit (Hosts): Comparisons of a host's refused services with documents.
+ * If exceeded: They count as guarded, so their ports close. */
+#define GUARD_COMPARISONS_MAX 200000u
+
+static bool would_be_guarded(struct server_state *s, const struct registration *o,
+                             const struct local_service *svc)
 {
     size_t count;
     struct object *const *all = publish_objects(s->publish, &count);
-    bool is = catalog_mtls_mode(all, count, str_from(s->settings.root_namespace), svc->ns,
+    bool is = o->refusal_count * count > GUARD_COMPARISONS_MAX ||
+              catalog_mtls_mode(all, count, str_from(s->settings.root_namespace), svc->ns,
                                 &svc->labels, svc->port) == MTLS_STRICT;
 
     for (size_t i = 0; i < count && !is; i++)
@@ -54,7 +60,7 @@ static void refuse_service(struct server_state *s, struct registration *o,
                            const struct local_service *svc, const char *detail)
 {
     refuse(o, svc->ns, svc->name, detail);
-    o->refuses_guarded = o->refuses_guarded || (!svc->is_gateway && would_be_guarded(s, svc));
+    o->refuses_guarded = o->refuses_guarded || (!svc->is_gateway && would_be_guarded(s, o, svc));
 }
 
 /* Where the service listens itself, else the host's address. */

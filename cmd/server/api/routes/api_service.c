@@ -387,13 +387,11 @@ static bool is_last_instance(const struct access_mesh *m, const struct registere
 /* Name a host by its name, and a service by its account. */
 static struct str name_of_caller(struct api_call *c, const struct identity *id)
 {
-    const struct registry_host *h;
+    const struct registry_host *h =
+        registry_host(c->server->registry, identity_host_of_account(id->account, &c->arena));
 
-    for (size_t i = 0; str_starts(id->account, STR("host-")) &&
-                       (h = registry_host_each(c->server->registry, &i));) {
-        if (str_eq_nocase(h->id, str_sub(id->account, strlen("host-"), id->account.n)))
-            return h->name;
-    }
+    if (h)
+        return h->name;
     return id->account.n ? id->account : id->uri;
 }
 
