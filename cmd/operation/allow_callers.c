@@ -3,16 +3,17 @@
 
 #include "cmd/cli/get_pages.h"
 #include "cmd/cli/tell.h"
+#include "cmd/operation/change_wait.h"
 #include "cmd/operation/secure_policy.h"
 #include "cmd/operation/service_lookup.h"
 #include "mesh/base/addr.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/schema/identity.h"
 
-#define SCHEME     "spiffe://"
-#define EVERYBODY  "*"
-#define AS_HOST    "host:"
-#define AS_ACCOUNT "host-" /* and the ID */
+#define SCHEME    "spiffe://"
+#define EVERYBODY "*"
+#define AS_HOST   "host:"
 
 static struct str principal_of(struct str id)
 {
@@ -132,9 +133,10 @@ static void add_host(struct allow *x, const struct node *host)
 {
     const struct str ns = node_text(host, "namespace");
 
-    add_account(x, ns.n ? ns : STR("default"),
-                arena_lower(&x->call->arena, arena_printf(&x->call->arena, AS_ACCOUNT "%.*s",
-                                                          STR_ARG(node_text(host, "id")))));
+    add_account(
+        x, ns.n ? ns : STR("default"),
+        arena_lower(&x->call->arena, arena_printf(&x->call->arena, IDENTITY_HOST_ACCOUNT "%.*s",
+                                                  STR_ARG(node_text(host, "id")))));
 }
 
 /* The name of a gateway's host is easily taken for that of the gateway. */
@@ -245,16 +247,22 @@ int allow_find_caller(struct allow *x)
 
 /* ---- the other callers ---- */
 
-static void add_other(struct allow *x, struct str id)
+static void note_refused(struct allow *x, struct str id)
 {
     const struct node *n = x->others->first;
 
     while (n && !str_eq(n->text, id))
         n = n->next;
+    if (!n && !allow_has_principal(x, id))
+        node_append(x->others, node_string(&x->call->arena, id));
+}
+
+static void add_other(struct allow *x, struct str id)
+{
     if (args_has(x->args, "keep"))
         add_principal(x, id);
-    else if (!n && !allow_has_principal(x, id))
-        node_append(x->others, node_string(&x->call->arena, id));
+    else
+        note_refused(x, id);
 }
 
 /* Return the service's item of /v1/callers, or NULL. */
@@ -292,21 +300,27 @@ void allow_warn_of_use(struct allow *x)
              x->args->rest[0], STR_ARG(x->service_name));
 }
 
-/* It is not known which program of a host has called in plaintext, so all its identities are added.
- * Returns false if it has none. */
+/* It is not known which program of a host has called in plaintext, so the host is kept only if it
+ * has a single identity. Returns false if it has none. */
 static bool add_identities(struct allow *x, struct str host)
 {
     const struct str own = node_text(explain(x, host), "identity");
+    bool has_several = false;
 
     if (own.n == 0)
         return false;
-    add_other(x, own);
     for (const struct node *n = node_first(fetch_host(x, host), "services"); n; n = n->next) {
         const struct str identity = node_text(explain(x, n->text), "identity");
 
-        if (identity.n > 0)
-            add_other(x, identity);
+        if (identity.n == 0 || str_eq(identity, own))
+            continue;
+        has_several = true;
+        note_refused(x, identity);
     }
+    if (has_several)
+        note_refused(x, own);
+    else
+        add_principal(x, own);
     return true;
 }
 
@@ -334,4 +348,39 @@ void allow_find_others(struct allow *x)
     add_addresses(x, node_first(plain, "callers"));
     add_addresses(x, node_first(plain, "joined"));
     x->knows_others = knows_members && plain;
+}
+
+const char *allow_remedy_for_others(const struct allow *x)
+{
+    return args_has(x->args, "keep")
+               ? "a host with several identities has called in plaintext, and it is not known with "
+                 "which program; add --force, and then allow those above that need it"
+               : "add --keep to allow these callers too, or --force to refuse them";
+}
+
+/* ---- callers that bypass the policies ---- */
+
+static void add_names(struct node *list, const struct node *policies, struct arena *a)
+{
+    for (const struct node *n = policies->first; n; n = n->next) {
+        struct node *name = node_copy(a, node_path(n, "metadata"));
+
+        node_set(name, STR("kind"), node_string(a, node_text(n, "kind")));
+        node_append(list, name);
+    }
+}
+
+int allow_check_guards(struct allow *x)
+{
+    struct arena *a = &x->call->arena;
+    struct node *change = node_new(a, NODE_MAP), *names = node_new(a, NODE_LIST);
+    const struct node *answer = x->changed->count ? x->call->root : x->service;
+
+    if (args_has(x->args, "dry-run") || x->args->delegate)
+        return EXIT_DONE;
+    add_names(names, x->policies, a);
+    add_names(names, x->changed, a);
+    node_set(change, STR("revision"), node_number(a, (int64_t)node_uint(answer, "revision")));
+    node_set(change, STR("policies"), names);
+    return change_check_guards(x->args, change);
 }

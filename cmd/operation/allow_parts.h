@@ -25,8 +25,11 @@ struct allow {
 
 /* Set `principals` and `caller_name`. A caller whose calls would not have them is refused. */
 int allow_find_caller(struct allow *x);
-/* Fill `others`, or with --keep add these callers to `principals`. */
+/* Fill `others`. With --keep, those that have certainly called are added to `principals`. */
 void allow_find_others(struct allow *x);
+const char *allow_remedy_for_others(const struct allow *x);
+/* Fail if callers can bypass the policies at a host of the service. Returns an exit code. */
+int allow_check_guards(struct allow *x);
 /* Before a removal, say so if the caller has used the service. */
 void allow_warn_of_use(struct allow *x);
 bool allow_has_principal(const struct allow *x, struct str id);

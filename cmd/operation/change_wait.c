@@ -8,12 +8,14 @@
 #define POLL_MAX_MS   1000
 #define REFUSAL_MS    2000 /* so long may a refusal be that of an earlier revision */
 #define SILENCE_MS    3000 /* before the hosts that are missing are named */
+#define BRIEF_MS      3000 /* see change_check_guards() */
 #define HOSTS_SHOWN   20u
 
 struct waiting {
     const struct args *args;
     int64_t revision, checked; /* the revisions up to `checked` have left the change in place */
     struct map documents;      /* the keys of those of the change */
+    struct map policies;       /* the same, and those that it would have changed */
     struct arena arena;
     /* Names of the hosts to wait for even while they are away, and of those that have it. */
     struct map concerned, done;
@@ -208,6 +210,27 @@ static int check_gateways(const struct waiting *w, const struct call *c)
     return EXIT_REFUSED;
 }
 
+/* A host acknowledges a policy even if it cannot close a port that leads past it. */
+static int check_exposures(const struct waiting *w, const struct call *c)
+{
+    size_t count = 0;
+
+    for (const struct node *host = first_host(c); host; host = host->next) {
+        const struct node *n = node_first(host, "exposure.policies");
+
+        while (n && !map_get(&w->policies, n->text))
+            n = n->next;
+        if (n && has_reached(host, "revision", w->revision) && count++ < HOSTS_SHOWN)
+            tell(w->args, TELL_DETAIL, "%.*s: %.*s", STR_ARG(node_text(host, "name")),
+                 STR_ARG(node_text(host, "exposure.problem")));
+    }
+    if (count == 0)
+        return EXIT_DONE;
+    return tell_error(c->args, EXIT_FINDINGS,
+                      "revision %lld is stored, but a port stays open on %zu host%s",
+                      (long long)w->revision, count, count == 1 ? "" : "s");
+}
+
 static void warn_of_unsaved(const struct call *c)
 {
     size_t count = 0;
@@ -242,7 +265,8 @@ static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool 
     count_hosts(w, c);
     if (w->missing == 0) {
         warn_of_unsaved(c);
-        return check_gateways(w, c);
+        rc = check_gateways(w, c);
+        return rc == EXIT_DONE ? check_exposures(w, c) : rc;
     }
     if (is_last || (w->refusing == w->missing && waited_ms >= REFUSAL_MS)) {
         list_missing(w, c);
@@ -263,8 +287,24 @@ static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool 
     return -1;
 }
 
+/* Only a port that is known to stay open is a failure. */
+static int poll_briefly(struct waiting *w, struct call *c, int64_t waited_ms, bool is_last)
+{
+    struct err ignored;
+
+    (void)waited_ms;
+    if (call_send(c, "GET", STR("/v1/hosts"), "application/json", "application/json", STR_NONE,
+                  &ignored) ||
+        c->status != 200)
+        return EXIT_DONE;
+    count_hosts(w, c);
+    return w->missing > w->refusing && !is_last ? -1 : check_exposures(w, c);
+}
+
+typedef int poll_fn(struct waiting *w, struct call *c, int64_t waited_ms, bool is_last);
+
 static int wait_for(const struct args *a, const struct node *answer, int64_t timeout_ms,
-                    bool is_quiet, bool is_of_part)
+                    poll_fn *poll, bool is_quiet, bool is_of_part)
 {
     const struct node *hosts = node_get(answer, STR("hosts"));
     /* When a command is repeated, it is not known whom its first run concerned. */
@@ -279,8 +319,12 @@ static int wait_for(const struct args *a, const struct node *answer, int64_t tim
     w.checked = w.revision;
     arena_init(&w.arena);
     map_init(&w.documents);
-    for (const struct node *n = first_result(answer); n; n = n->next)
+    for (const struct node *n = first_result(answer); n; n = n->next) {
         map_put(&w.documents, key_of(&w.arena, n), &w);
+        map_put(&w.policies, key_of(&w.arena, n), &w);
+    }
+    for (const struct node *n = node_first(answer, "policies"); n; n = n->next)
+        map_put(&w.policies, key_of(&w.arena, n), &w);
     map_init(&w.concerned);
     map_init(&w.done);
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next)
@@ -290,7 +334,7 @@ static int wait_for(const struct args *a, const struct node *answer, int64_t tim
         struct call c;
 
         call_init(&c, a);
-        code = call_done(&c, poll_once(&w, &c, waited_ms, waited_ms >= timeout_ms));
+        code = call_done(&c, poll(&w, &c, waited_ms, waited_ms >= timeout_ms));
         if (code < 0 && !call_pause(a, MIN(pause_ms, timeout_ms - waited_ms)))
             code = EXIT_TIMEOUT;
         pause_ms = MIN(pause_ms * 3 / 2, POLL_MAX_MS);
@@ -300,17 +344,23 @@ static int wait_for(const struct args *a, const struct node *answer, int64_t tim
     map_done(&w.concerned);
     map_done(&w.done);
     map_done(&w.documents);
+    map_done(&w.policies);
     arena_done(&w.arena);
     return code;
 }
 
 int change_wait(const struct args *a, const struct node *answer, int64_t timeout_ms, bool is_quiet)
 {
-    return wait_for(a, answer, timeout_ms, is_quiet, false);
+    return wait_for(a, answer, timeout_ms, poll_once, is_quiet, false);
 }
 
 int change_wait_for_part(const struct args *a, const struct node *answer, int64_t timeout_ms,
                          bool is_quiet)
 {
-    return wait_for(a, answer, timeout_ms, is_quiet, true);
+    return wait_for(a, answer, timeout_ms, poll_once, is_quiet, true);
+}
+
+int change_check_guards(const struct args *a, const struct node *answer)
+{
+    return wait_for(a, answer, BRIEF_MS, poll_briefly, true, true);
 }

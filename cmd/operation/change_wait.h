@@ -10,6 +10,10 @@ int change_wait(const struct args *a, const struct node *answer, int64_t timeout
 /* The same for a change of a part of its documents. Only an undo or a rollback is a conflict. */
 int change_wait_for_part(const struct args *a, const struct node *answer, int64_t timeout_ms,
                          bool is_quiet);
+/* For a command that protects something and does not wait: give the connected hosts a moment, and
+ * fail if one of them cannot close a port. The functions above fail then too. `answer` may
+ * name further documents in `policies`. */
+int change_check_guards(const struct args *a, const struct node *answer);
 
 /* Fails if the response says that the server holds back its rules. Returns -1, or an exit code. */
 int change_check_hold(const struct args *a, const struct node *answer);

@@ -313,3 +313,9 @@ void problems_metric(const struct problems *p, struct buf *out)
                        count_code(l, l->count, l->codes[i]));
     }
 }
+
+bool problem_leaves_port_open(struct str code)
+{
+    return str_eq(code, problem_code_name(PROBLEM_APPLICATION_EXPOSED)) ||
+           str_eq(code, problem_code_name(PROBLEM_CAPTURE_REFUSED));
+}

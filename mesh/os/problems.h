@@ -38,6 +38,8 @@ enum problem_code {
 
 /* The code as status and metrics show it; empty for PROBLEM_NOTE. */
 struct str problem_code_name(enum problem_code code);
+/* Does a problem with this code mean that callers can reach a port past its policies? */
+bool problem_leaves_port_open(struct str code);
 
 struct problem;
 

@@ -205,6 +205,9 @@ void link_acknowledge(struct link *l)
     if (!l || !l->ack.is_due)
         return;
     l->ack.is_due = false;
+    if (l->ack.reported != l->ack.revision) /* a command that waits for it reads them next */
+        link_send_problems(l);
+    l->ack.reported = l->ack.revision;
     answer_commit(l, l->ack.seq, l->ack.revision, NULL);
 }
 

@@ -100,6 +100,7 @@ struct link {
     struct {
         bool is_due;
         uint64_t seq, revision;
+        uint64_t reported;                  /* the revision whose problems have been sent */
     } ack;                                  /* of the last commit of this session */
     struct problem *withheld[PROBLEMS_MAX]; /* the labels that the server has not granted */
     char server_name[256];

@@ -143,6 +143,22 @@ static void print_warnings(const struct node *texts, const struct node *codes,
     }
 }
 
+/* Print the problems by which callers reach a port past its policies. Returns an exit code. */
+static int report_open_ports(const struct node *status)
+{
+    const struct node *text = node_first(status, "problems"),
+                      *code = node_first(status, "problemCodes");
+    int result = EXIT_DONE;
+
+    for (; text && code; text = text->next, code = code->next) {
+        if (!problem_leaves_port_open(code->text))
+            continue;
+        fprintf(stderr, "weft: %.*s\n", STR_ARG(text->text));
+        result = EXIT_FINDINGS;
+    }
+    return result;
+}
+
 /* Print the notes and problems that a mistake in the settings may have caused. */
 static void warn_of_settings(const struct node *status)
 {
@@ -193,6 +209,8 @@ int agent_await_registration(const struct args *args, const char *service)
         code = report_refusals(node_text(status, "refusals"), service, &a);
     if (code == EXIT_DONE && is_closed(status, service))
         code = EXIT_FINDINGS;
+    if (code == EXIT_DONE)
+        code = report_open_ports(status);
     warn_of_settings(status);
     warn_of_health(status, service);
     if (!service && status && node_text(status, "needsRestart").n > 0) {

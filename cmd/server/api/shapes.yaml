@@ -397,6 +397,9 @@ Host:
   unknown? retired? shutDown? awaited? restarting?: boolean
   lastSeen?: time
   notListening?: string[]. Those of `services` at whose port no program listens.
+  exposure?:
+    problem: string. Why a port that leads past the policies of its services is open.
+    policies: string[]
   blockedGateways?:
     - document problem: string
   verdict:

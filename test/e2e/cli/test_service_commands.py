@@ -212,6 +212,24 @@ def test_keep_allows_the_known_callers_also_in_plaintext(m):
     assert c.http(url).status == 403
 
 
+def test_keep_does_not_guess_which_program_of_a_host_has_called():
+    with Mesh() as m:
+        c = m.server()
+        store = m.host("store").service("store", 8080, protocol="http").app("store", 8080, APP).join().settle()
+        shared = m.host("shared").service("job", 8080, run_as=52031)
+
+        def preview(flag):
+            return weft(c, f"allow store store --dry-run {flag}")
+
+        assert shared.http(f"http://{store.ip4}:8080/").status == 200
+        wait_until("it is known", lambda: shared.ip4 in preview(""))
+        shared.join().settle()
+        wait_until("it is a member", lambda: "default/job" in preview("--keep"))
+        assert "several identities" in weft(c, "allow store store --keep", 5)
+        weft(c, "allow store store --keep --force")
+        assert [name.split("/")[-1] for name in policies(m)["store"][0]["from"][0]["source"]["principals"]] == ["store"]
+
+
 def test_an_identity_that_the_calls_lack_is_not_written(m):
     c, both = m.control, m.host("cart").service("cart", 81).service("wiki", 82).join()
     edge = m.host("edge")

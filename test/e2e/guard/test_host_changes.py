@@ -135,6 +135,12 @@ def test_an_application_that_the_agent_cannot_protect_is_reported(m):
     m.apply(strict("exposed"))
     assert codes(h).count("application-exposed") == 1
     assert "bind the application to 127.0.0.1" in " ".join(h.weft("status").stdout.split())
+    m.delete("peerauthentication", "exposed")
+    for words in "secure exposed --wait", "secure exposed", *["allow host:friend exposed --force --wait"] * 2:
+        done = m.control.weft(*words.split())
+        assert done.returncode == 1 and "bind the application to 127.0.0.1" in done.stderr, (words, done)
+    assert h.weft("agent", "reload").returncode == 1
+    must(m.control.weft("apply", "--wait", "-f", "-", text=strict("elsewhere")))
 
 
 @pytest.mark.parametrize("how", ["eject", "remove"])
