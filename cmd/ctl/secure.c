@@ -246,6 +246,8 @@ static int send_document(const struct args *a, const struct secure_target *t, st
                         "mesh; an editor names its namespace\n");
     if (code == EXIT_DONE && args_has(a, "wait"))
         code = change_wait(a, c.root, SECURE_WAIT_MS, is_json);
+    else if (code == EXIT_DONE && !is_check)
+        code = change_check_guards(a, c.root);
     if (code == EXIT_DONE && (has_no_effect(c.root) || may_be_overruled(c.root)))
         code = EXIT_FINDINGS;
     if (code == EXIT_DONE && t->stays_open && !is_check)

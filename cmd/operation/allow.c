@@ -199,7 +199,7 @@ static int check_other_callers(struct allow *x, const struct node *preview)
     if ((!has_others && reset == 0) || args_has(x->args, "force") || args_has(x->args, "dry-run"))
         return -1;
     tell(x->args, TELL_ERROR, "nothing was changed; %s",
-         x->others->count ? "add --keep to allow these callers too, or --force to refuse them"
+         x->others->count ? allow_remedy_for_others(x)
          : has_others     ? "add --force to refuse its other callers"
                       : "restart the programs whose connections would be reset, or add --force");
     return EXIT_CONFLICT;
@@ -460,6 +460,8 @@ static int attempt(const struct args *a, const struct allow_front *front, uint64
         code = x.removes ? plan_removal(&x) : plan_addition(&x);
     if (code < 0)
         code = x.changed->count ? apply_changes(&x) : report_no_change(&x);
+    if (code == EXIT_DONE)
+        code = allow_check_guards(&x);
     if (code == EXIT_DONE && !(args_has(a, "dry-run") && x.changed->count))
         code = check_effect(&x);
     if (code == EXIT_CONFLICT && (x.call->status == 409 || x.call->status == 412))

@@ -19,9 +19,9 @@ static void check_port(const struct check *c, const struct gwapi_parent *t,
     for (size_t i = 0; i < s->port_count; i++)
         has_port = has_port || str_eq(s->ports[i].name, t->section_name);
     if (!has_port)
-        WARN_AS(c, FIND_DESTINATION_PORT, check_member(t->node, "sectionName"),
-                "%.*s has no port of this name, so the policy applies to all its ports",
-                STR_ARG(s->fqdn));
+        UNSAFE(c, FIND_DESTINATION_PORT, check_member(t->node, "sectionName"),
+               "%.*s has no port of this name", STR_ARG(s->fqdn))
+            ->hint = STR("correct it, or leave it out for all ports");
 }
 
 /* An agent that requires mutual TLS refuses other TLS. */

@@ -39,6 +39,7 @@ static const struct {
 } checks[] = {
     {KIND_AUTHORIZATION_POLICY, policies_check, KIND_BIT(KIND_REQUEST_AUTHENTICATION), PROTECTING},
     {KIND_AUTHORIZATION_POLICY, connections_check, 0, PROTECTING},
+    {KIND_AUTHORIZATION_POLICY, connections_check_addresses, BACKENDS, PROTECTING},
     {KIND_AUTHORIZATION_POLICY, selectors_check, 0, PROTECTING},
     {KIND_AUTHORIZATION_POLICY, gateway_protections_check_password, BACKENDS, PROTECTING},
     {KIND_PEER_AUTHENTICATION, policies_check, 0, PROTECTING},

@@ -645,6 +645,8 @@ static enum change_outcome examine(struct change *x)
 {
     if (x->examine && !x->examine(x))
         return CHANGE_GOING;
+    if (x->findings.errors)
+        return CHANGE_INVALID;
     return x->dry_run ? CHANGE_DONE : next_stage(x);
 }
 

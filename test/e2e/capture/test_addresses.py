@@ -337,6 +337,10 @@ def test_a_service_can_have_them_routed():
             "the open connection is known",
             lambda: any(r["route"] == "by address" and r.get("open") for r in mesh.api("GET", target)[1]["rows"]),
         )
+        for status, code in (403, 4), (410, 0):
+            denial = virtual_service(f"- directResponse: {{status: {status}}}\n")
+            said = mesh.control.weft("apply", "--dry-run", "-f", "-", text=denial)
+            assert (said.returncode, "use an AuthorizationPolicy" in said.stderr) == (code, bool(code)), said
         refused = mesh.apply_raw(NO_AUTO_MTLS + service("web", 8080, routed))
         assert refused.returncode == 4 and "needs enableAutoMtls" in refused.stderr
         said = mesh.apply_raw(service("web", 8080, routed) + service("raw", 8081, routed))

@@ -3,6 +3,7 @@
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/api_servers.h"
 #include "cmd/server/api/routes/bypass_warning.h"
+#include "cmd/server/api/routes/bypassed_policies.h"
 #include "cmd/server/api/routes/envoy_warning.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/api/routes/taken_ports.h"
@@ -209,6 +210,7 @@ static void write_host(struct api_call *c, struct json_writer *w, const struct r
             json_bool(w, "restarting", true);
             node_set(host, STR("restarting"), node_bool(&a, true));
         }
+        bypassed_policies_write(c, h, host, w);
         host_verdict_add(host, loop_wall_ms(c->server->loop), &a);
         json_node(w, "verdict", node_get(host, STR("verdict")));
     }

@@ -10,6 +10,7 @@
 #include "mesh/base/bounded.h"
 #include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/schema/by_address.h"
 #include "store/records/registry.h"
@@ -68,6 +69,24 @@ static const struct object *find_routing(const struct change *x, const struct se
     return NULL;
 }
 
+/* Does the change bring a route that denies calls to `s`? A rollback may restore one. */
+static bool brings_denial(const struct api_call *c, const struct change *x, const struct service *s)
+{
+    struct map denied = {0};
+    bool does;
+
+    for (size_t i = 0; x->restore < 0 && i < x->objects.count; i++) {
+        const struct object *o = x->objects.items[i];
+
+        if (!change_deletes(x, i) && x->result->results[i] != REVISION_UNCHANGED &&
+            o->meta.kind->id == KIND_VIRTUAL_SERVICE && protection_routes_deny(o->spec))
+            add_services(publish_catalog(c->server->publish), o, x->arena, &denied);
+    }
+    does = map_get(&denied, model_service_key(x->arena, s->ns, s->name));
+    map_done(&denied);
+    return does;
+}
+
 static void warn(const struct api_call *c, struct change *x, const struct history *h,
                  const struct service *s)
 {
@@ -96,7 +115,10 @@ static void warn(const struct api_call *c, struct change *x, const struct histor
                      STR_ARG(s->name), STR_ARG(peer));
     list.count = count;
     text = bypass_describe(&after, list, x->arena);
-    if (text.n)
+    if (text.n && brings_denial(c, x, s))
+        findings_add(&x->findings, FIND_NO_EFFECT, SEVERITY_ERROR, "%.*s", STR_ARG(text))->hint =
+            STR("a route that answers 401 or 403 does not stop them; use an AuthorizationPolicy");
+    else if (text.n)
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING, "%.*s", STR_ARG(text));
 }
 
@@ -150,7 +172,8 @@ void bypass_warning_add(const struct api_call *c, struct change *x, const struct
     struct map routed = {0};
     size_t count = 0;
 
-    warn_of_monitors(c, x, r);
+    if (!c->caller.reads_own) /* it would tell which names other namespaces have */
+        warn_of_monitors(c, x, r);
     for (size_t i = 0; h && i < r->count; i++) {
         if (r->results[i] != REVISION_UNCHANGED && !change_deletes(x, i))
             add_services(publish_catalog(c->server->publish), x->objects.items[i], x->arena,
