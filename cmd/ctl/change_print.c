@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/cli/get_pages.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/secure.h"
 #include "cmd/operation/change_wait.h"
@@ -191,5 +192,7 @@ void change_print_order(const struct order *o)
 
 int order_submit(struct order *o)
 {
+    if (args_has(o->call.args, "force"))
+        get_add_query(&o->path, "force", STR("true"));
     return order_send(o, change_print_order);
 }

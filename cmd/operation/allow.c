@@ -176,11 +176,15 @@ static size_t count_calls(const struct node *preview, struct str effect)
     return count;
 }
 
+static bool resets_connections(const struct node *preview)
+{
+    return node_uint(preview, "resets") > 0 || count_calls(preview, STR("reset")) > 0;
+}
+
 /* The first ALLOW policy of a service refuses everybody whom it does not name. */
 static int check_other_callers(struct allow *x, const struct node *preview)
 {
-    const size_t refused = count_calls(preview, STR("refused")),
-                 reset = count_calls(preview, STR("reset"));
+    const size_t refused = count_calls(preview, STR("refused"));
     const bool has_others = refused > 0 || x->others->count > 0 || !x->knows_others;
 
     if (x->removes && !node_get(x->service, STR("held")))
@@ -196,7 +200,8 @@ static int check_other_callers(struct allow *x, const struct node *preview)
                  service_name_identity(x->call, n->text, node_text(x->service, "trustDomain")))));
     if (!x->knows_others)
         tell(x->args, TELL_FACT, "this credential may not see who has called it");
-    if ((!has_others && reset == 0) || args_has(x->args, "force") || args_has(x->args, "dry-run"))
+    if ((!has_others && !resets_connections(preview)) || args_has(x->args, "force") ||
+        args_has(x->args, "dry-run"))
         return -1;
     tell(x->args, TELL_ERROR, "nothing was changed; %s",
          x->others->count ? allow_remedy_for_others(x)
@@ -219,6 +224,8 @@ static int preview(struct allow *x)
     buf_add(&o->path, path);
     if (code >= 0)
         return code;
+    if (args_has(x->args, "force") && resets_connections(x->call->root))
+        get_add_query(&o->path, "force", STR("true"));
     if (!args_has(x->args, "dry-run"))
         x->front->show_preview(o);
     return check_other_callers(x, x->call->root);

@@ -426,10 +426,13 @@ static int edit_run(const struct args *a)
     {"take-over", 0, FLAG_SWITCH, NULL, "Accept documents that have another owner."}
 #define PARTIAL_FLAG(verb, place) \
     {"partial", 0, FLAG_SWITCH, NULL, verb " the fields of a MeshConfig or MeshNetworks " place " the stored one."}
+#define FORCE_FLAG \
+    {"force", 0, FLAG_SWITCH, NULL, "Go on although a first policy resets open connections."}
 /* clang-format on */
 
 static const struct flag apply_flags[] = {FILES_FLAGS,     FILES_NAMESPACE_FLAG,      OWNER_FLAGS,
-                                          FILES_SKIP_FLAG, PARTIAL_FLAG("Add", "to"), CHANGE_FLAGS};
+                                          FILES_SKIP_FLAG, PARTIAL_FLAG("Add", "to"), FORCE_FLAG,
+                                          CHANGE_FLAGS};
 static const struct flag diff_flags[] = {FILES_FLAGS,     FILES_NAMESPACE_FLAG,      OWNER_FLAGS,
                                          FILES_SKIP_FLAG, PARTIAL_FLAG("Add", "to"), JSON_FLAG,
                                          CALL_SOCKET_FLAG};
@@ -439,7 +442,7 @@ static const struct flag delete_flags[] = {GET_NAMESPACE_FLAG,
                                            FILES_SKIP_FLAG,
                                            PARTIAL_FLAG("Remove", "from"),
                                            CHANGE_FLAGS};
-static const struct flag edit_flags[] = {GET_NAMESPACE_FLAG, CHANGE_FLAGS};
+static const struct flag edit_flags[] = {GET_NAMESPACE_FLAG, FORCE_FLAG, CHANGE_FLAGS};
 static const struct flag credential_flags[] = {CREDENTIAL_FILES_FLAGS, GET_NAMESPACE_FLAG,
                                                CHANGE_FLAGS};
 static const struct flag password_flags[] = {CREDENTIAL_USERS_FLAGS, GET_NAMESPACE_FLAG,
@@ -447,10 +450,12 @@ static const struct flag password_flags[] = {CREDENTIAL_USERS_FLAGS, GET_NAMESPA
 static const struct flag rollback_flags[] = {
     {"namespace", 'n', FLAG_TEXT, "NAME", "Restore only the documents of this namespace."},
     {"open-access", 0, FLAG_SWITCH, NULL, "Also undo revisions that took access away."},
+    FORCE_FLAG,
     CHANGE_FLAGS};
 static const struct flag revert_flags[] = {
     {"namespace", 'n', FLAG_TEXT, "NAME", "Take back only the documents of this namespace."},
     {"open-access", 0, FLAG_SWITCH, NULL, "Also give access that a later revision took away."},
+    FORCE_FLAG,
     CHANGE_FLAGS};
 
 const struct command change_commands[] = {

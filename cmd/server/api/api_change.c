@@ -40,13 +40,13 @@
 
 const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",     "delete",
                                        "owner",      "prune",     "takeOver", "namespace",
-                                       "watch",      "partial",   NULL};
-const char *const api_put_query[] = {CHANGE_QUERY, NULL};
+                                       "watch",      "partial",   "force",    NULL};
+const char *const api_put_query[] = {CHANGE_QUERY, "force", NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
-const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace",  "kind",
-                                          "name",       "openAccess", NULL};
-const char *const api_revert_query[] = {CHANGE_QUERY, "namespace",  "kind",
-                                        "name",       "openAccess", NULL};
+const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace", "kind", "name",
+                                          "openAccess", "force",     NULL};
+const char *const api_revert_query[] = {CHANGE_QUERY, "namespace", "kind", "name",
+                                        "openAccess", "force",     NULL};
 
 enum request_state {
     REQUEST_NEW,
@@ -150,6 +150,8 @@ static void answer_done(struct change_request *q)
         hold_write_cause(c->server, w);
     if (q->job.result.opens_access)
         json_bool(w, "opensAccess", true);
+    if (q->job.result.resets > 0)
+        json_uint(w, "resets", q->job.result.resets);
     json_array(w, "results");
     serve_header(c->r, "weft-revision", arena_printf(&c->arena, "%lld", (long long)revision));
     q->response->items = q;
@@ -247,6 +249,7 @@ static int read_query(struct api_call *c, struct change *x, struct err *err)
     x->dry_run = api_switch(c, "dryRun");
     x->deleting = api_switch(c, "delete");
     x->is_partial = api_switch(c, "partial");
+    x->is_forced = api_switch(c, "force");
     if (read_owner(c, x, err))
         return -1;
     (void)reply_query(c->r, STR("message"), &c->arena, &x->message);

@@ -302,6 +302,8 @@ static bool is_peer_policy(const struct object *o)
     return o->meta.kind->id == KIND_PEER_AUTHENTICATION;
 }
 
+#define RESETS_REMEDY "restart the programs whose connections would be reset, or add --force"
+
 /* The effect of a PeerAuthentication is reported apart. */
 static bool writes_guarding_policy(const struct change *x, size_t i)
 {
@@ -320,25 +322,36 @@ bool change_may_refuse_callers(const struct change *x)
     return may;
 }
 
-/* A dry run lists these connections among the affected calls. */
-static void warn_of_resets(struct change *x)
+/* Connections from before an agent's start do not pass it, so no policy can judge them, and the
+ * guard resets them. Returns true if the change stops for them. */
+static bool stops_for_resets(struct change *x)
 {
+    struct change_result *out = x->result;
     struct object_list policies = {0};
-    size_t count;
+    struct str callers;
 
-    for (size_t i = 0; !x->dry_run && i < x->objects.count; i++) {
-        if (writes_guarding_policy(x, i))
+    for (size_t i = 0; !x->is_undo && i < x->objects.count; i++) {
+        if (out->results[i] != REVISION_UNCHANGED && writes_guarding_policy(x, i))
             object_list_add(&policies, x->arena, x->objects.items[i]);
     }
     if (policies.count == 0)
-        return;
-    count = plain_callers_count_reset(x->to->plain_callers, &x->plaintext,
-                                      publish_catalog(x->to->server->publish), &policies);
-    if (count > 0)
+        return false;
+    out->resets = plain_callers_find_reset(x->to->plain_callers, &x->plaintext, &policies, x->arena,
+                                           &callers);
+    if (out->resets == 0)
+        return false;
+    callers = arena_printf(x->arena, "%zu open connection%s from before its agent's start: %.*s",
+                           out->resets, out->resets == 1 ? "" : "s", STR_ARG(callers));
+    if (x->dry_run || x->is_forced) {
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
-                     "the first policy of a service resets %zu open connection%s from before its "
-                     "agent's start",
-                     count, count == 1 ? "" : "s");
+                     "the first policy of a service resets %.*s", STR_ARG(callers))
+            ->hint = x->is_forced ? STR_NONE : STR(RESETS_REMEDY);
+        return false;
+    }
+    findings_add(&out->conflicts, FIND_CONFLICT, SEVERITY_ERROR,
+                 "the first policy of a service would reset %.*s", STR_ARG(callers));
+    out->refusal = STR("nothing was changed; " RESETS_REMEDY);
+    return true;
 }
 
 /* The PeerAuthentications as they are, and as they would be after the change. */
@@ -628,8 +641,9 @@ static enum change_outcome judge(struct change *x)
         return CHANGE_OUTDATED;
     if (check_expected(x))
         return CHANGE_FAILED;
+    if (stops_for_resets(x))
+        return CHANGE_OUTDATED;
     out->refused = find_refused(x->to, x);
-    warn_of_resets(x);
     gateway_api_list_admitted(x);
     return next_stage(x);
 }

@@ -53,6 +53,7 @@ struct change {
     int64_t restore;       /* a rollback: the revision whose documents come back; -1: none */
     bool reverts;          /* it takes back only the revision after that one */
     bool opens_access;     /* it goes on where it would stop (reopening.h) */
+    bool is_forced;        /* it goes on although a first policy resets connections */
     int64_t confirm_ms;    /* undo the change unless it is confirmed within this time; 0: never */
     struct str namespaces; /* of an editor who is limited to them (confine.h); empty: no limit */
     bool is_of_editor;     /* with or without that limit */
@@ -95,6 +96,7 @@ struct change_result {
     struct node **admitted;
     /* JSON of plain_callers_refused; empty unless a PeerAuthentication is changed. */
     struct str refused;
+    size_t resets;      /* open connections that a first policy ends, or would */
     bool is_not_copied; /* etcd has the revision, but this server's copy does not */
     bool opens_access;  /* a rollback undoes what took access away, or would */
     struct findings conflicts;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "cmd/server/publish/presence.h"
+#include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -536,44 +537,64 @@ static bool is_guarded(const struct catalog *all, const struct object_list *poli
     return is;
 }
 
-static size_t count_older(const struct plain_host *h, const struct registry_workload *w)
+#define CALLERS_NAMED 4u
+
+struct reset_search {
+    const struct server_state *server;
+    const struct object_list *policies;
+    struct arena *arena;
+    struct str names;
+    size_t callers, connections;
+};
+
+/* The names of one port share its connections, and a policy of any of them guards it. */
+static const struct registry_workload *find_guarded(const struct reset_search *x,
+                                                    struct str host_id, uint16_t port)
 {
-    const struct map_entry *e;
-    size_t count = 0;
+    size_t count;
+    const struct registry_workload *w = registry_workloads_of(x->server->registry, host_id, &count);
 
-    for (size_t i = 0; w->port_count > 0 && (e = map_each(&h->callers, &i));) {
-        const struct plain_caller *c = e->value;
-
-        count += c->at.port == w->ports[0].port ? c->older : 0;
+    for (size_t i = 0; i < count; i++) {
+        if (w[i].port_count > 0 && w[i].ports[0].port == port &&
+            is_guarded(publish_catalog(x->server->publish), x->policies, &w[i], x->arena))
+            return &w[i];
     }
-    return count;
+    return NULL;
 }
 
-size_t plain_callers_count_reset(const struct plain_callers *p, const struct elsewhere *elsewhere,
-                                 const struct catalog *all, const struct object_list *policies)
+static void add_resets(struct reset_search *x, struct str host_id, const struct plain_host *h)
 {
-    struct map reported = {0}, counted = {0}; /* the names of one port share its connections */
-    struct arena a = {0};
     const struct map_entry *e;
-    char key[KEY_BYTES];
-    size_t total = 0;
+    char ip[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; (e = map_each(&h->callers, &i));) {
+        const struct plain_caller *c = e->value;
+        const struct registry_workload *w = c->older ? find_guarded(x, host_id, c->at.port) : NULL;
+
+        if (!w)
+            continue;
+        x->connections += c->older;
+        if (x->callers++ < CALLERS_NAMED)
+            x->names = arena_printf(x->arena, "%.*s%s%s to %.*s/%.*s", STR_ARG(x->names),
+                                    x->names.n ? ", " : "", addr_format_ip(&c->at, ip),
+                                    STR_ARG(w->ns), STR_ARG(w->service));
+    }
+}
+
+size_t plain_callers_find_reset(const struct plain_callers *p, const struct elsewhere *elsewhere,
+                                const struct object_list *policies, struct arena *a,
+                                struct str *callers)
+{
+    struct reset_search x = {p->server, policies, a, STR(""), 0, 0};
+    struct map reported = {0};
+    const struct map_entry *e;
 
     merge_hosts(p, elsewhere, &reported);
-    for (size_t i = 0; (e = map_each(&reported, &i));) {
-        size_t count;
-        const struct registry_workload *w =
-            registry_workloads_of(p->server->registry, e->key, &count);
-
-        for (size_t k = 0; k < count; k++) {
-            const size_t older = count_older(e->value, &w[k]);
-
-            if (older > 0 && is_guarded(all, policies, &w[k], &a) &&
-                !map_put(&counted, workload_key(e->key, w[k].ports[0].port, key), &counted))
-                total += older;
-        }
-    }
+    for (size_t i = 0; (e = map_each(&reported, &i));)
+        add_resets(&x, e->key, e->value);
     hosts_done(&reported);
-    map_done(&counted);
-    arena_done(&a);
-    return total;
+    *callers = x.callers > CALLERS_NAMED ? arena_printf(a, "%.*s and %zu more", STR_ARG(x.names),
+                                                        x.callers - CALLERS_NAMED)
+                                         : x.names;
+    return x.connections;
 }

@@ -16,7 +16,7 @@
 #define PLAIN_CALLERS_KEEP_MS (7 * 86400000ll)
 
 struct addr;
-struct catalog;
+struct arena;
 struct object;
 struct object_list;
 struct plain_callers;
@@ -52,7 +52,8 @@ bool plain_callers_has_joined(const struct server_state *s, const struct registr
 void plain_callers_refused(const struct plain_callers *p, const struct elsewhere *elsewhere,
                            struct object *const *before, size_t before_count,
                            struct object *const *after, size_t after_count, struct buf *json);
-/* Count the connections from before the capture of their ports that these policies reset. A port
- * that is guarded already has none. */
-size_t plain_callers_count_reset(const struct plain_callers *p, const struct elsewhere *elsewhere,
-                                 const struct catalog *all, const struct object_list *policies);
+/* Count the connections from before the capture of their ports that these policies reset, and name
+ * some of their callers. A port that is guarded already has none. */
+size_t plain_callers_find_reset(const struct plain_callers *p, const struct elsewhere *elsewhere,
+                                const struct object_list *policies, struct arena *a,
+                                struct str *callers);

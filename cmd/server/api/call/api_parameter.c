@@ -40,7 +40,9 @@ const struct request_member api_parameters[] = {
          "412 if the configuration is at another revision. For an editor of some namespaces, only "
          "their documents count."},
     {"file", REQUEST_TEXT, .about = "The file name to use in findings."},
-    {"force", REQUEST_BOOL, .about = "Remove the server although hosts may know no other."},
+    {"force", REQUEST_BOOL,
+     .about = "Make a change although a first policy resets connections. Remove a server although "
+              "hosts may know no other."},
     {"from", REQUEST_NUMBER,
      .about =
          "The revision after which to begin, or with which to compare. For traffic, the start in "
