@@ -260,8 +260,11 @@ static int put_maintenance(struct call *c)
         return err_set(&c->err, ERR_INVALID, "the parameter enable must be true or false");
     (void)find_parameter(c, "reason", &reason); /* it is optional */
     is_on = str_eq_nocase(value, STR("true"));
-    if (is_on != (x ? x->is_in_maintenance : c->api->registry->is_in_maintenance))
+    if (is_on != (x ? x->is_in_maintenance : c->api->registry->is_in_maintenance)) {
+        if (is_on && audit_queue_check_room(c->api->audit, &c->err))
+            return -1;
         audit_maintenance(c, x, is_on, reason);
+    }
     if (x)
         consul_set_maintenance(x, is_on, reason);
     else

@@ -12,9 +12,10 @@
 #include "mesh/os/log.h"
 
 /* Limit (Hosts): Deploys and drains whose audit rows wait for a server.
- * If exceeded: The oldest is dropped, and stays only in the agent's log. */
-#define RECORDS_MAX 200u
+ * If exceeded: Further deploys and drains on the host are refused, except that for a shutdown. */
+#define RECORDS_MAX 1000u
 #define RETRY_MS    5000
+#define REFUSED_MS  60000 /* until a row that a server has refused is sent again */
 #define SUDO_BYTES  64u
 
 enum { NOTE_SEND = 1 };
@@ -23,6 +24,7 @@ struct record {
     struct record *next; /* the later one */
     struct arena arena;
     struct node *row; /* the body of its request, which has "endedAtMs" once it is closed */
+    int64_t due_ms;   /* it is not sent before */
 };
 
 struct audit_queue {
@@ -87,8 +89,6 @@ static struct record *append(struct audit_queue *q, const struct node *row)
 {
     struct record *r = MEM_NEW(struct record), **at = &q->first;
 
-    if (q->first && q->count == RECORDS_MAX)
-        drop(q, q->first);
     while (*at)
         at = &(*at)->next;
     arena_init(&r->arena);
@@ -136,7 +136,23 @@ void audit_queue_reload(struct audit_queue *q)
 
 /* ---- sending ---- */
 
-/* A record that the server cannot take would hold up the later ones. */
+static bool is_drain(const struct record *r)
+{
+    return node_path(r->row, "action") != NULL;
+}
+
+/* Only a 400 is about this row. Any other status holds for all of its kind, and they keep their
+ * order. */
+static void defer(struct audit_queue *q, const struct record *refused, unsigned status)
+{
+    for (struct record *r = q->first; r; r = r->next) {
+        if (r == refused || (status != 400 && is_drain(r) == is_drain(refused)))
+            r->due_ms = loop_now_ms(q->agent->loop) + REFUSED_MS;
+    }
+    log_info("a row waits for the audit log service=%.*s status=%u",
+             STR_ARG(node_text(refused->row, "service")), status);
+}
+
 static void on_answer(void *arg, const struct fetch_answer *answer, const struct err *err)
 {
     struct audit_queue *q = arg;
@@ -144,14 +160,15 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
 
     assert(r && q->fetch);
     q->fetch = NULL;
-    q->has_failed = err || answer->status >= 500 || answer->status == 429;
+    q->has_failed = err || answer->status >= 500;
     if (q->has_failed)
         return;
-    if (answer->status != 200)
-        log_warn("the audit log does not take a row service=%.*s status=%u",
-                 STR_ARG(node_text(r->row, "service")), answer->status);
-    drop(q, r);
-    save(q);
+    if (answer->status == 200) {
+        drop(q, r);
+        save(q);
+    } else {
+        defer(q, r, answer->status);
+    }
     task_wake(&q->task, NOTE_SEND);
 }
 
@@ -168,17 +185,17 @@ static void run(struct task *t, unsigned notes)
         return;
     q->has_failed |= q->fetch != NULL;
     cancel(q);
-    while (r && !is_closed(r))
+    if (r)
+        timer_in(&q->timer, RETRY_MS);
+    while (r && (!is_closed(r) || r->due_ms > loop_now_ms(q->agent->loop)))
         r = r->next;
     if (!r)
         return;
-    timer_in(&q->timer, RETRY_MS);
     buf_init(&body, LIMIT_API_BODY_BYTES);
     json_write(r->row, 0, &body);
     if (uplink_is_up(u) && q->agent->is_ready)
         q->fetch = u->call(u, true, "POST",
-                           node_path(r->row, "action") ? "/v1/agent/drain/record"
-                                                       : "/v1/agent/deploy/result",
+                           is_drain(r) ? "/v1/agent/drain/record" : "/v1/agent/deploy/result",
                            buf_str(&body), on_answer, q);
     q->sent = r;
     q->has_failed |= !q->fetch;
@@ -214,6 +231,16 @@ static void close_record(struct audit_queue *q, struct record *r)
     save(q);
     q->has_failed = false;
     task_wake(&q->task, NOTE_SEND);
+}
+
+int audit_queue_check_room(const struct audit_queue *q, struct err *err)
+{
+    if (q->count < RECORDS_MAX)
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "%zu drains and deploys of this host are not in the audit log yet; try again "
+                   "when a server has taken some of them",
+                   q->count);
 }
 
 void audit_queue_add_drain(struct audit_queue *q, const char *action, struct str service,
@@ -263,7 +290,7 @@ bool audit_queue_is_pending(const struct audit_queue *q, struct str id)
 {
     const struct record *r = find(q, id);
 
-    return r && (!is_closed(r) || !q->has_failed);
+    return r && (!is_closed(r) || (!q->has_failed && r->due_ms == 0));
 }
 
 struct audit_queue *audit_queue_new(struct agent_state *a)

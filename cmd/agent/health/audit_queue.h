@@ -1,12 +1,13 @@
 /* Rows for the audit log: who has drained or deployed something on this host.
  *
- * Flow:      complete rows go to a server in order. One whose response is lost is sent again.
+ * Flow:      complete rows go to a server in order, and are kept until it has taken them.
  * Ownership: drains.c owns the queue.
  * Threads:   the control thread.
  * Storage:   deploy-audit.json, while no server accepts the rows.
  */
 #pragma once
 
+#include "mesh/base/err.h"
 #include "mesh/base/str.h"
 
 struct agent_state;
@@ -24,6 +25,8 @@ struct audit_queue *audit_queue_new(struct agent_state *a);
 void audit_queue_free(struct audit_queue *q);
 void audit_queue_reload(struct audit_queue *q); /* another process may have changed the file */
 
+/* Fails if no further drain or deploy may begin. What ends one, and a shutdown, need no room. */
+int audit_queue_check_room(const struct audit_queue *q, struct err *err) MUST_USE;
 /* Record "drain", "undrain" or "shutdown". An empty `service` is the whole host. */
 void audit_queue_add_drain(struct audit_queue *q, const char *action, struct str service,
                            struct str reason, const struct audit_user *user);

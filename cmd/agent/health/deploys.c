@@ -473,7 +473,8 @@ int deploys_handle(struct deploys *all, const struct node *request, const struct
 
     if (d && names_other_service(d, request))
         return refuse_id(d, err);
-    if (!d && check_request(all, request, err))
+    if (!d && (check_request(all, request, err) ||
+               audit_queue_check_room(drains_audit(all->drains), err)))
         return -1;
     if (!d) {
         d = begin(all, request, is_waiting);

@@ -681,7 +681,9 @@ static void post_drain(struct agent_parts *a, struct serve_request *r, const str
             audit_drain(a, r, "shutdown", q);
         drains_begin_shutdown(a->drains, deadline_ms);
         serve_answer(r, 200, "text/plain", STR("draining\n"));
-    } else if (drains_begin(a->drains, q->service, deadline_ms, &err))
+    } else if (audit_queue_check_room(drains_audit(a->drains), &err))
+        serve_answer(r, 409, "text/plain", str_from(err.text));
+    else if (drains_begin(a->drains, q->service, deadline_ms, &err))
         serve_answer(r, 404, "text/plain", str_from(err.text));
     else {
         audit_drain(a, r, "drain", q);

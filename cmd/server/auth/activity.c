@@ -128,6 +128,14 @@ static struct ledger_audit row_of(const struct series *x, struct arena *a)
     return row;
 }
 
+bool activity_has_room(const struct activity *all, const struct activity_event *event)
+{
+    const struct activity_quota *quotas = event->quotas;
+
+    return all->series.count < ACTIVITY_KINDS_MAX && has_room(all, &quotas[0]) &&
+           has_room(all, &quotas[1]);
+}
+
 void activity_add(struct activity *all, const struct activity_event *event)
 {
     const struct activity_quota *quotas = event->quotas;
@@ -140,8 +148,7 @@ void activity_add(struct activity *all, const struct activity_event *event)
     key = event->kind.n ? arena_printf(&a, "kind %.*s", STR_ARG(event->kind))
                         : arena_printf(&a, "single %llu", (unsigned long long)all->serial++);
     x = map_get(&all->series, key);
-    if (!x && all->series.count < ACTIVITY_KINDS_MAX && has_room(all, &quotas[0]) &&
-        has_room(all, &quotas[1])) {
+    if (!x && activity_has_room(all, event)) {
         x = series_of(all, key);
         for (size_t i = 0; i < COUNT(x->quotas) && quotas[i].name.n; i++) {
             x->quotas[i] = str_copy(quotas[i].name);

@@ -34,6 +34,8 @@ struct activity_event {
 struct activity *activity_new(struct server_state *s); /* it collects the spool */
 void activity_free(struct activity *all);              /* NULL is fine */
 
+/* Would the event be written apart, and not counted with others beyond a quota? */
+bool activity_has_room(const struct activity *all, const struct activity_event *event);
 void activity_add(struct activity *all, const struct activity_event *event);
 /* Take the rows that are in the spool. A failure also raises a problem. */
 int activity_collect(struct activity *all, struct err *err);

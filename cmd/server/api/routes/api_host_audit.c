@@ -8,7 +8,7 @@
 #include "store/records/registry.h"
 
 /* Limit (Servers): Audit rows for the deploys of one host in an hour, and again for its drains.
- * If exceeded: Further ones are counted in one row. */
+ * If exceeded: Further ones wait on the host. */
 #define ROWS_OF_HOST 200u
 #define TEXT_BYTES   600u
 #define LATE_MS      60000 /* after which a row also says when it happened */
@@ -96,6 +96,10 @@ static void add_row(struct api_call *c, const struct registry_host *h, const str
         arena_printf(a, "%s %.*s %.*s", kind, STR_ARG(h->id), STR_ARG(printable(q->id, a)));
     event->quotas[0] =
         (struct activity_quota){arena_printf(a, "%s %.*s", kind, STR_ARG(h->id)), ROWS_OF_HOST};
+    if (!activity_has_room(c->server->activity, event)) {
+        reply_problem(c->r, 429, "Too Many Requests", "the audit log takes this row later");
+        return;
+    }
     activity_add(c->server->activity, event);
     (void)api_begin(c);
     api_end(c, 200);
