@@ -29,6 +29,7 @@ struct linker {
         *heads; /* of those that are not over: the first of each service, and the slight ones */
     size_t head_count;
     struct linked_finding *places;
+    struct map middles; /* party_key() of a result of find_middle() -> the cause */
 };
 
 static bool has_kind(const struct traffic_finding *f, const char *kind)
@@ -183,11 +184,11 @@ static void add_waiting(const struct window_entry *e, int64_t at_ms, double sums
     sums[1] += (double)most[1];
 }
 
-/* Check whether, since a victim began to fail, far more of its connections to a TCP service wait or
- * are short-lived. A pool is affected before its users are. Return 1 if so, -1 if not, and 0 if the
- * window covers too little of the time before. */
+/* Check whether, since a victim began to fail, far more connections of `caller` to a TCP service
+ * wait or are short-lived. A pool is affected before its users are. Return 1 if so, -1 if not, and
+ * 0 if the window covers too little of the time before. */
 static int compare_connections(const struct linker *l, const struct traffic_finding *cause,
-                               const struct traffic_finding *victim)
+                               const struct traffic_finding *victim, const struct party *caller)
 {
     bool wants_waiting = has_kind(cause, "waiting");
     int64_t from_ms = MAX(l->window->from_ms, victim->called_ms),
@@ -199,7 +200,7 @@ static int compare_connections(const struct linker *l, const struct traffic_find
         return 0;
     for (const struct window_entry *e = window_entries(l->window, &cause->service); e;
          e = e->next) {
-        if (!e->is_repeat && roster_calls_as(l->roster, &e->key->name.edge.from, &victim->service))
+        if (!e->is_repeat && roster_calls_as(l->roster, &e->key->name.edge.from, caller))
             (wants_waiting ? add_waiting : add_ended)(e, at_ms, sums);
     }
     if (wants_waiting)
@@ -225,7 +226,7 @@ static bool is_enough_for(const struct linker *l, const struct traffic_finding *
     /* A pool reconnects before its requests fail, and the window has lost the time before that. */
     if (is_known && l->window->from_ms + STEADY_MS > victim->since_ms - LATER_MS)
         return true;
-    rise = compare_connections(l, cause, victim);
+    rise = compare_connections(l, cause, victim, &victim->service);
     return rise > 0 || (rise == 0 && (cause->goes_on || is_known));
 }
 
@@ -283,6 +284,28 @@ static uint64_t explains(const struct linker *l, const struct traffic_finding *c
     return count * SHARE >= victim->weight ? count : 0;
 }
 
+/* Return a service at which the victim's calls wait, and whose connections have begun to wait for
+ * the cause; or NULL. It may have no finding itself, because a lock lets its other calls pass. */
+static const struct party *find_middle(const struct linker *l, const struct traffic_finding *cause,
+                                       const struct traffic_finding *victim)
+{
+    const bool is_known = victim->callee == hash_of(&cause->service);
+
+    if (!cause->is_slight || !has_kind(cause, "waiting") || !victim->is_error)
+        return NULL;
+    for (const struct harm *x = cause->harms; x; x = x->next) {
+        const struct party *middle = &x->key->name.edge.from;
+        const struct window_entry *e = window_entries(l->window, middle);
+
+        while (e && !(e->counts.n[COUNTER_WAITING] > 0 &&
+                      roster_calls_as(l->roster, &e->key->name.edge.from, &victim->service)))
+            e = e->next;
+        if (e && (is_known || compare_connections(l, cause, victim, middle) > 0))
+            return middle;
+    }
+    return NULL;
+}
+
 /* True if a victim serves calls again, and has had no bad call since its cause was last seen. This
  * check is needed because connections that stop waiting leave no ended finding behind. */
 static bool has_outlived_cause(const struct linker *l, const struct traffic_finding *f)
@@ -308,9 +331,15 @@ static void link_to_callee(struct linker *l, struct linked_finding *victim)
     for (size_t i = 0; i < l->count; i++) {
         struct linked_finding *one = l->all[i];
         uint64_t count = root_of(one) == victim ? 0 : explains(l, &one->finding, f);
+        const struct party *middle;
 
         if (one->finding.is_over && one->finding.is_slight)
             continue;
+        middle = count == 0 && root_of(one) != victim ? find_middle(l, &one->finding, f) : NULL;
+        if (middle) {
+            map_put(&l->middles, party_key(middle, l->arena), one);
+            count = 1;
+        }
         if (count > 0 && one->finding.is_over) {
             has_ended_cause = has_ended_cause || f->until_ms <= one->finding.until_ms + ENDING_MS;
         } else if (count > most) {
@@ -386,6 +415,16 @@ static void link_calls(struct linker *l)
         if (can_be_passed_on(&l->heads[i]->finding))
             link_to_callee(l, l->heads[i]);
     }
+    for (size_t i = 0; l->middles.count > 0 && i < l->head_count; i++) {
+        struct traffic_finding *f = &l->heads[i]->finding;
+        struct linked_finding *cause = map_get(&l->middles, party_key(&f->service, l->arena));
+
+        if (!cause || l->heads[i]->cause || !f->is_error || !can_be_passed_on(f))
+            continue;
+        f->callee = hash_of(&cause->finding.service);
+        fold(l->heads[i], cause);
+    }
+    map_done(&l->middles);
     for (size_t i = 0; i < l->head_count; i++) {
         for (size_t k = 0; finding_is_about_volume(&l->heads[i]->finding) && k < l->head_count;
              k++) {

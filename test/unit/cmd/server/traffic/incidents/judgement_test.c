@@ -430,6 +430,32 @@ TEST(the_victim_of_a_lock_is_no_cause_when_the_lock_is_released)
     }
 }
 
+/* Clients that began to wait together give up together, and leave their connections waiting. */
+#define WAVE(at_s)                                                                                 \
+    CALLS("ui", "web", 8, .ms = 20000, .status = 500, .from_s = at_s, .until_s = at_s + 1),        \
+        CALLS("web", "api", 8, .ms = 20000, LEFT, .from_s = at_s, .until_s = at_s + 1),            \
+        POOL("api", "db", 8, .from_s = at_s)
+
+TEST(a_lock_that_stops_only_writes_is_the_cause)
+{
+    static const struct flow flows[] = {CALLS("ui", "web", 7, .ms = 4, .until_s = 70),
+                                        CALLS("web", "api", 7, .ms = 2, .until_s = 70),
+                                        CALLS("web", "api", 5, .ms = 2),
+                                        WAVE(70),
+                                        WAVE(91),
+                                        WAVE(112),
+                                        WAVE(133),
+                                        WAVE(154),
+                                        {0}};
+
+    for (unsigned seed = 0; seed < 4 * SEEDS; seed++) {
+        world_begin(seed);
+        world_run_until(flows, 165);
+        check_cause("db.a does not answer", "while reads go on");
+        world_end();
+    }
+}
+
 TEST(an_earlier_lock_that_did_no_harm_does_not_hide_the_next)
 {
     for (unsigned i = 0; i < 18 * SEEDS; i++) {
