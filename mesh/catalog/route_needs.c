@@ -1,5 +1,6 @@
 #include "mesh/catalog/route_needs.h"
 
+#include "mesh/base/array.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/kinds.h"
@@ -11,10 +12,11 @@ struct search {
     const struct instance_choice *choice;
     const struct object *route;
     struct arena *arena;
-    struct map concerned; /* the key of a service -> the service; or the search, if it is not */
-    struct map subsets;   /* by subset_key() */
-    struct map counted;   /* the set of the names of groups */
-    struct route_needs found;
+    struct map concerned;     /* the key of a service -> the service; or the search, if it is not */
+    struct map subsets;       /* by subset_key() */
+    struct map counted;       /* the set of the names of groups */
+    struct route_needs found; /* on the heap */
+    size_t room;
 };
 
 bool instance_choice_has(const struct instance_choice *choice, const struct workload *w)
@@ -109,12 +111,11 @@ static void count_group(struct search *x, const struct service *s, const struct 
             need.deploying += w->is_deploying;
         }
     }
-    if (is_whole || (need.chosen == 0 && need.serving > 0) || x->found.count == ROUTE_NEEDS_MAX)
+    if (is_whole || (need.chosen == 0 && need.serving > 0))
         return;
     need.route = object_label(x->arena, &x->route->meta);
     need.labels = labels_of(x, s, subset);
-    x->found.items[x->found.count] = need;
-    x->found.count++;
+    ARRAY_PUSH(x->found.items, x->found.count, x->room, need);
 }
 
 static void check_destination(struct search *x, const struct destination *d)
@@ -165,8 +166,8 @@ struct route_needs route_needs_find(const struct catalog *c, const struct instan
                                     struct arena *a)
 {
     struct search x = {.catalog = c, .choice = choice, .arena = a};
+    struct route_needs all;
 
-    x.found.items = ARENA_ARRAY(a, ROUTE_NEEDS_MAX, struct route_need);
     for (size_t i = 0; i < c->object_count; i++) {
         x.route = c->objects[i];
         if (x.route->meta.kind->id == KIND_VIRTUAL_SERVICE)
@@ -175,5 +176,9 @@ struct route_needs route_needs_find(const struct catalog *c, const struct instan
     map_done(&x.concerned);
     map_done(&x.subsets);
     map_done(&x.counted);
-    return x.found;
+    all = (struct route_needs){ARENA_ARRAY(a, x.found.count + 1, struct route_need), x.found.count};
+    for (size_t i = 0; i < all.count; i++)
+        all.items[i] = x.found.items[i];
+    mem_free(x.found.items);
+    return all;
 }

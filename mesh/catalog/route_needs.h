@@ -9,10 +9,6 @@
 
 #include "mesh/schema/service_name.h"
 
-/* Limit (Servers): Destinations of routes that a drain or deploy checks for a last instance.
- * If exceeded: Further ones are not checked. */
-#define ROUTE_NEEDS_MAX 256u
-
 /* The instances that a command is about. */
 struct instance_choice {
     struct str host_id;

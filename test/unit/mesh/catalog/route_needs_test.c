@@ -60,3 +60,27 @@ TEST(a_group_is_needed_exactly_if_a_route_sends_calls_there)
         world_done(&w);
     }
 }
+
+TEST(each_of_many_groups_is_listed)
+{
+    enum { GROUPS = 300 };
+    struct instance_choice choice = {.name = service_name_read(STR("shop/web"))};
+    struct buf documents;
+    struct world w;
+
+    buf_init(&documents, SIZE_MAX);
+    for (unsigned i = 0; i < GROUPS; i++)
+        buf_printf(&documents,
+                   "---\n{apiVersion: v1, kind: Service, metadata: {name: s%u, namespace: shop}, "
+                   "spec: {selector: {version: v1}, ports: [{port: 80}]}}\n" RULE(
+                       "VirtualService", "r%u", "shop",
+                       "{hosts: [a%u.test], http: " TO("{host: s%u}") "}"),
+                   i, i, i, i);
+    world_init(&w, buf_cstr(&documents));
+    registered(&w, "shop", "web", "10.0.0.1", 80, 8080, "version=v1");
+    build(&w);
+    choice.host_id = w.rows[0].host_id;
+    CHECK_INT(route_needs_find(&w.c, &choice, &w.arena).count, GROUPS);
+    world_done(&w);
+    buf_done(&documents);
+}
