@@ -71,6 +71,7 @@ RecentCall:
     - service caller: string
       calls: integer
       last: time
+  sinceStart?: boolean. The trial is older than the agent, which has counted since its start.
   # outside
   services? listening? closing?: string[]
   # avoided

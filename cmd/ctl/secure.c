@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/cli/get_pages.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/table.h"
 #include "cmd/cli/tell.h"
@@ -10,7 +11,9 @@
 #include "cmd/operation/secure_policy.h"
 #include "cmd/operation/service_lookup.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/map.h"
 #include "mesh/format/finding_codes.h"
+#include "mesh/schema/service_name.h"
 
 const struct flag secure_flags[SECURE_FLAGS] = {
     {"namespace", 'n', FLAG_TEXT, "NAME",
@@ -136,12 +139,17 @@ static void print_ports(const struct node *answer, const char *list, const char 
 
 static void print_outside(const struct node *answer)
 {
+    const struct node *unknown = node_first(answer, "outsideUnknown");
+
     print_ports(answer, "closing",
                 "STRICT also closes the defaultEndpoint of a Sidecar, whose direct callers are not "
                 "known:\n");
     print_ports(answer, "listening",
                 "these ports are outside the mesh and stay open; weft service discover on the host "
                 "proposes services for them:\n");
+    for (const struct node *n = unknown; n; n = n->next)
+        printf("%s%.*s%s", n == unknown ? "the ports outside the mesh are not known for " : ", ",
+               STR_ARG(n->text), n->next ? "" : ": no agent has answered for them\n");
 }
 
 static int print_check(const struct node *answer, const struct secure_target *t)
@@ -169,33 +177,45 @@ static int print_check(const struct node *answer, const struct secure_target *t)
     return secure_has_findings(answer) ? EXIT_FINDINGS : EXIT_DONE;
 }
 
-static bool has_namespace(const struct node *host, const struct secure_target *t)
+static bool has_target(const struct node *host, const struct secure_target *t)
 {
-    const struct node *n = node_first(host, "services");
-    struct str rest, ns;
+    for (const struct node *n = node_first(host, "services"); n; n = n->next) {
+        const struct service_name name = service_name_read(n->text);
 
-    for (; n && !t->is_mesh; n = n->next) {
-        rest = n->text;
-        if (str_cut(&rest, '/', &ns) && str_eq(ns, t->ns))
-            break;
+        if (t->is_mesh ||
+            (str_eq(name.ns, t->ns) && (t->service.n == 0 || str_eq(name.service, t->service))))
+            return true;
     }
-    return n != NULL;
+    return false;
 }
 
-/* Add "outside" to the response: the target's hosts with ports that no service has. It stays empty
- * for a credential that may not ask the agents. */
+/* Add "outside" to the response: the target's hosts with ports that no service has. Those whose
+ * agents have not said that are in "outsideUnknown". */
 static void add_outside(struct call *c, const struct secure_target *t)
 {
-    struct node *list = node_new(&c->arena, NODE_LIST);
+    struct node *list = node_new(&c->arena, NODE_LIST), *unknown = node_new(&c->arena, NODE_LIST);
+    const struct node *first;
+    struct map answers = {0};
     struct call q;
 
     call_init(&q, t->args);
-    for (const struct node *n = service_ask_hosts(&q, "outside", t->ns, t->service); n;
-         n = n->next) {
-        if ((node_first(n, "listening") || node_first(n, "closing")) && has_namespace(n, t))
-            node_append(list, node_copy(&c->arena, n));
+    for (const struct node *n = service_ask_hosts(&q, "outside", t->ns, t->service); n; n = n->next)
+        map_put(&answers, node_text(n, "host"), node_copy(&c->arena, n));
+    first = get_pages(&q, STR("/v1/hosts"), 0) < 0 ? node_first(q.root, "items") : NULL;
+    for (const struct node *host = first; host; host = host->next) {
+        const struct str name = node_text(host, "name");
+        struct node *n = map_get(&answers, name);
+
+        if (!has_target(host, t))
+            continue;
+        if (!n)
+            node_append(unknown, node_string(&c->arena, arena_str(&c->arena, name)));
+        else if (node_first(n, "listening") || node_first(n, "closing"))
+            node_append(list, n);
     }
     node_set(c->root, STR("outside"), list);
+    node_set(c->root, STR("outsideUnknown"), unknown);
+    map_done(&answers);
     (void)call_done(&q, EXIT_DONE);
 }
 

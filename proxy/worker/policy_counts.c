@@ -132,6 +132,7 @@ void policy_counts_set_trials(struct policy_counts *t, uint64_t trials, int64_t 
     pthread_mutex_lock(&t->lock);
     if (t->since_ms == 0 || t->trials != trials) {
         empty(&t->callers);
+        t->is_since_start = t->since_ms == 0;
         t->since_ms = wall_ms;
         t->trials = trials;
     }
@@ -144,6 +145,7 @@ void policy_counts_write_callers(struct policy_counts *t, struct json_writer *w)
 
     pthread_mutex_lock(&t->lock);
     json_time_ms(w, "time", t->since_ms);
+    json_flag(w, "sinceStart", t->is_since_start);
     json_array(w, "callers");
     for (size_t i = 0; (e = map_each(&t->callers, &i));) {
         const struct trial_caller *c = e->value;

@@ -25,6 +25,7 @@ struct policy_counts {
     struct map by_labels; /* -> uint64_t * */
     struct map callers;   /* "NAMESPACE/SERVICE CALLER" -> struct trial_caller * */
     int64_t since_ms;     /* of `callers`, on the wall clock */
+    bool is_since_start;  /* these trials are older than the process */
     uint64_t trials;      /* the digest of the policies that they are of */
 };
 

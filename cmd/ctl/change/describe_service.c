@@ -71,19 +71,18 @@ static bool has_trial(const struct node *page)
 }
 
 /* Add one host's count of a caller to those of the others. */
-static void add_trial_caller(struct call *c, struct node *callers, const struct node *one,
-                             struct str domain)
+static void add_trial_caller(struct call *c, struct node *callers, struct map *by_caller,
+                             const struct node *one, struct str domain)
 {
-    struct node *same = callers->first;
+    struct node *same = map_get(by_caller, node_text(one, "caller"));
 
-    while (same && !str_eq(node_text(same, "caller"), node_text(one, "caller")))
-        same = same->next;
     if (!same) {
         same = node_copy(&c->arena, one);
         node_set(
             same, STR("name"),
             node_string(&c->arena, service_name_identity(c, node_text(one, "caller"), domain)));
         node_append(callers, same);
+        map_put(by_caller, node_text(one, "caller"), same);
         return;
     }
     for (struct node *n = same->first; n; n = n->next) {
@@ -100,19 +99,21 @@ static void add_trial(struct call *c, struct node *page)
 {
     struct arena *a = &c->arena;
     struct node *trial = node_new(a, NODE_MAP), *callers = node_new(a, NODE_LIST),
-                *unknown = node_new(a, NODE_LIST);
+                *unknown = node_new(a, NODE_LIST), *restarted = node_new(a, NODE_LIST);
     const struct node *first =
         service_ask_hosts(c, "trials", node_text(page, "namespace"), node_text(page, "name"));
-    struct map heard = {0};
+    struct map heard = {0}, by_caller = {0};
     struct str since = STR_NONE;
 
     for (const struct node *host = first; host; host = host->next) {
         map_put(&heard, node_text(host, "host"), &heard);
+        if (node_is_true(host, "sinceStart"))
+            node_append(restarted, node_string(a, node_text(host, "host")));
         if (str_cmp(node_text(host, "time"), since) > 0)
             since = node_text(host, "time");
         for (const struct node *n = node_first(host, "callers"); n; n = n->next) {
             if (str_eq(node_text(n, "service"), service_label(a, page)))
-                add_trial_caller(c, callers, n, node_text(page, "trustDomain"));
+                add_trial_caller(c, callers, &by_caller, n, node_text(page, "trustDomain"));
         }
     }
     for (const struct node *n = node_first(page, "instances"); n; n = n->next) {
@@ -123,7 +124,9 @@ static void add_trial(struct call *c, struct node *page)
         node_set(trial, STR("since"), node_string(a, since));
     node_set(trial, STR("callers"), callers);
     node_set(trial, STR("unknown"), unknown);
+    node_set(trial, STR("restarted"), restarted);
     node_set(page, STR("trial"), trial);
+    map_done(&by_caller);
     map_done(&heard);
 }
 
@@ -440,6 +443,12 @@ static void print_trial(const struct node *trial)
         begin_line(&s);
         print_part(s.lines > 1 ? "counted since " : "would have refused no call since ",
                    node_text(trial, "since"));
+        putchar('\n');
+    }
+    if (node_first(trial, "restarted")) {
+        begin_line(&s);
+        print_list("calls before the agent's start are not known for ",
+                   node_first(trial, "restarted"));
         putchar('\n');
     }
     if (node_first(trial, "unknown")) {

@@ -1,5 +1,6 @@
 #include "cmd/server/session/member_callers.h"
 
+#include <ctype.h>
 #include <stdlib.h>
 
 #include "cmd/server/publish/publish.h"
@@ -254,6 +255,40 @@ static int read_stored(struct reports *r, struct arena *a, struct err *err)
     return 0;
 }
 
+/* The account of a host has its ID in lower case, and no other host ever gets that. */
+static bool is_of_former_host(const struct server_state *s, struct str uri)
+{
+    const struct str prefix = STR("host-");
+    char id[REGISTRY_ID_MAX - 1];
+    const struct registry_host *h;
+    struct identity caller;
+    struct err other;
+
+    if (identity_parse(uri, &caller, &other) || !str_starts(caller.account, prefix) ||
+        caller.account.n != prefix.n + sizeof(id) ||
+        !str_eq(caller.trust_domain, str_from(s->settings.trust_domain)))
+        return false;
+    for (size_t i = 0; i < sizeof(id); i++)
+        id[i] = (char)toupper((unsigned char)caller.account.p[prefix.n + i]);
+    h = registry_host(s->registry, (struct str){id, sizeof(id)});
+    return !h || h->state == REGISTRY_EJECTED;
+}
+
+/* Write those that can call again. */
+static void write_callers(const struct server_state *s, const struct map *found, struct arena *a,
+                          struct json_writer *w)
+{
+    const struct map_entry *e;
+    struct map present = {0};
+
+    for (size_t i = 0; (e = map_each(found, &i));) {
+        if (!is_of_former_host(s, e->key))
+            map_put(&present, e->key, &present);
+    }
+    write_sorted("callers", &present, a, w);
+    map_done(&present);
+}
+
 static void write_service(const struct reports *r, struct arena *a,
                           const struct registry_service *s, const struct registered *rows,
                           size_t count, struct json_writer *w)
@@ -297,7 +332,7 @@ static void write_service(const struct reports *r, struct arena *a,
     for (size_t k = 0; (e = map_each(&names, &k));)
         write_stored(r, e->key, &found, w);
     json_end(w);
-    write_sorted("callers", &found, a, w);
+    write_callers(r->own->server, &found, a, w);
     write_sorted("unknown", &unknown, a, w);
     json_end(w);
     map_done(&names);
