@@ -519,6 +519,7 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
     limiter_table_init(&p->shared.limiters);
     p->shared.custom_metrics = custom_metrics_new();
     policy_counts_init(&p->shared.policies);
+    routed_dials_init(&p->shared.routed_dials);
     if (o->module_dir)
         p->shared.wasm = wasm_store_new(&(struct wasm_store_options){.loop = o->control, .mark = o->mark, .dir = o->module_dir, .web_tls = o->web_tls});
     p->shared.workers = mem_array(o->workers, sizeof(*p->shared.workers));
@@ -609,6 +610,7 @@ void proxy_free(struct proxy *p)
     cluster_table_done(&p->clusters);
     limiter_table_done(&p->shared.limiters);
     policy_counts_done(&p->shared.policies);
+    routed_dials_done(&p->shared.routed_dials);
     wasm_store_free(p->shared.wasm);
     custom_metrics_free(p->shared.custom_metrics);
     mem_free(p->shared.workers);
@@ -920,6 +922,11 @@ struct people *proxy_people(struct proxy *p)
 struct aliases *proxy_aliases(struct proxy *p)
 {
     return &p->shared.aliases;
+}
+
+struct routed_dials *proxy_routed_dials(struct proxy *p)
+{
+    return &p->shared.routed_dials;
 }
 
 struct policy_counts *proxy_policy_counts(struct proxy *p)

@@ -119,6 +119,7 @@ struct people *proxy_people(struct proxy *p);
 /* Who calls services of this host without mutual TLS (proxy/worker/plaintext.h). */
 struct plaintext *proxy_plaintext(struct proxy *p);
 struct policy_counts *proxy_policy_counts(struct proxy *p);
+struct routed_dials *proxy_routed_dials(struct proxy *p);
 
 /* Stop reusing connections and accept nothing new; `proxy_is_drained` when nothing is left. */
 void proxy_drain(struct proxy *p);

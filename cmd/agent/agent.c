@@ -59,6 +59,7 @@
 #include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
+#include "cmd/agent/state/former_addresses.h"
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/subscriptions.h"
@@ -627,6 +628,7 @@ static int open_member(struct agent *a, struct err *err)
     a->parts.drains = drains_new(&a->state);
     a->parts.health = health_new(&a->state, a->parts.drains);
     unreachable_file_load(&a->state);
+    a->former_addresses = former_addresses_new(&a->state);
     transition_load(a->state.transition);
     revoked_hosts_restore(&a->state); /* before anything is served */
     if (!handover_is_taking(a->handover))
@@ -755,6 +757,7 @@ static void close_parts(struct agent *a)
     coverage_free(a->state.coverage);
     default_caller_free(a->state.default_caller);
     reserve_free(a->state.reserve);
+    former_addresses_free(a->former_addresses);
     problem_clear(&a->pairs_problem);
     problem_clear(&a->lost_address);
     access_log_close(&a->access_log);

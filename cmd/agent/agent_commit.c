@@ -30,6 +30,7 @@
 #include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
+#include "cmd/agent/state/former_addresses.h"
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/subscriptions.h"
 #include "cmd/agent/state/uplink.h"
@@ -97,6 +98,8 @@ static struct snapshot *build(struct agent *a, const struct catalog *c, struct f
     a->state.self.issuer_keys = issuers_keys(a->issuers);
     endpoint_names_update(a->endpoint_names, c);
     a->state.self.name_addresses = endpoint_names_found(a->endpoint_names);
+    if (a->former_addresses)
+        a->state.self.former_addresses = former_addresses_update(a->former_addresses, c);
     a->state.self.takes_all = takes_all(&a->state, c);
     s = compile(c, moves_judge(a->state.moves, c), a->state.snapshot, f);
     if (!s || programs_follow(a->programs, s, c, f))
@@ -210,10 +213,17 @@ void agent_read_catalog_again(struct agent *a)
     arena_done(&arena);
 }
 
+void agent_review_former_addresses(struct agent *a)
+{
+    if (a->former_addresses && former_addresses_review(a->former_addresses))
+        agent_compile_again(a);
+}
+
 /* Calls to the addresses of other hosts come here, or no longer do. */
 static void redirect_members(struct agent *a)
 {
     agent_read_catalog_again(a);
+    agent_review_former_addresses(a);
     agent_refresh_capture(a);
 }
 

@@ -213,6 +213,7 @@ static void maintain_parts(struct agent *a, bool has_network_changed)
     retry_logs(a);
     xds_refresh_files(a->parts.xds);
     agent_drop_idle_subscriptions(a);
+    agent_review_former_addresses(a);
     if (!a->standalone)
         unreachable_file_save(&a->state);
     flush_files(a);

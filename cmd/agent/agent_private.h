@@ -42,9 +42,10 @@ struct agent {
     struct problem *lost_address;
     struct director director;
     struct endpoint_names *endpoint_names;
-    struct standalone *standalone; /* NULL: a member of a mesh */
-    struct containers *containers; /* NULL: capture is off */
-    struct direct *direct;         /* connections that bypass the agent; NULL: not known */
+    struct former_addresses *former_addresses; /* NULL if standalone */
+    struct standalone *standalone;             /* NULL: a member of a mesh */
+    struct containers *containers;             /* NULL: capture is off */
+    struct direct *direct; /* connections that bypass the agent; NULL: not known */
     struct reversed_flows *reversed_flows;
     struct backstop *backstop; /* NULL: capture is off */
     struct problem *backstop_problem, *guard_problem;
@@ -85,6 +86,7 @@ void agent_note_ready(struct agent *a);
 void agent_follow_listings(struct agent *a);
 /* Read the catalog again if it is old, and discard the findings. */
 void agent_read_catalog_again(struct agent *a);
+void agent_review_former_addresses(struct agent *a);
 /* Follow the containers of this host, the ports that are published to them, and the registrations
  * by Consul's API. */
 void agent_apply_containers(struct agent *a);

@@ -63,3 +63,9 @@ void routed_find_addresses(struct service *s, const struct service_document *d, 
     }
     qsort(s->routed, s->routed_count, sizeof(*s->routed), compare_addresses);
 }
+
+const struct former_address *routed_find_former(const struct self *self, const struct service *s)
+{
+    return s->routed_count > 0 && self->former_addresses ? map_get(self->former_addresses, s->key)
+                                                         : NULL;
+}

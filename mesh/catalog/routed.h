@@ -16,3 +16,5 @@ struct service_document;
 /* Fill `s->routed`, once the service has its workloads. If its document lists ports, the instances
  * at other ports, such as those for administration, are left out. */
 void routed_find_addresses(struct service *s, const struct service_document *d, struct arena *a);
+/* Return the first of the further addresses that this host routes to the service, or NULL. */
+const struct former_address *routed_find_former(const struct self *self, const struct service *s);

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "mesh/base/bounded.h"
+#include "mesh/catalog/routed.h"
 #include "mesh/compile/endpoints.h"
 #include "mesh/compile/parts.h"
 #include "mesh/kinds/mesh_config.h"
@@ -118,7 +119,7 @@ static bool find_route(struct compiler *b, const struct service *s,
     struct addr *addresses;
 
     if (compile_service_addresses(b, s, &addresses) == 0 ||
-        !scope_sees_port(&b->scope, s, from->port) || means_this_host(b->self, &from->at) ||
+        !scope_sees_port(&b->scope, s, from->port) ||
         (from->network.n && b->who.network.n && !str_eq(from->network, b->who.network)))
         return false;
     *out = (struct address_route){.at = from->at, .to = addr_with_port(addresses[0], from->port)};
@@ -148,10 +149,26 @@ static void keep_routes(struct listener *l, struct address_route *all, size_t co
     }
 }
 
+struct route_list {
+    struct address_route *items;
+    size_t count, cap;
+};
+
+static void add_route(struct compiler *b, const struct service *s, struct str key,
+                      const struct routed_address *from, struct route_list *all)
+{
+    struct address_route one;
+
+    if (!find_route(b, s, from, &one))
+        return;
+    one.service = key;
+    all->items = compile_room(&b->tmp, all->items, all->count, &all->cap, sizeof(one));
+    NEXT_SLOT(all->items, all->count, all->cap) = one;
+}
+
 static void add_routes(struct compiler *b, struct listener *l)
 {
-    struct address_route *all = NULL;
-    size_t count = 0, cap = 0;
+    struct route_list all = {0};
 
     for (size_t i = 0; i < b->seen_count; i++) {
         const struct service *s = b->services[i];
@@ -162,17 +179,14 @@ static void add_routes(struct compiler *b, struct listener *l)
             continue;
         key = arena_str(&l->part.arena, s->key);
         for (size_t k = 0; k < s->routed_count; k++) {
-            struct address_route one;
-
-            if (!find_route(b, s, &s->routed[k], &one))
-                continue;
-            one.service = key;
-            all = compile_room(&b->tmp, all, count, &cap, sizeof(*all));
-            NEXT_SLOT(all, count, cap) = one;
+            if (!means_this_host(b->self, &s->routed[k].at))
+                add_route(b, s, key, &s->routed[k], &all);
         }
+        for (const struct former_address *x = routed_find_former(b->self, s); x; x = x->next)
+            add_route(b, s, key, &x->from, &all);
     }
-    if (count > 0)
-        keep_routes(l, all, count);
+    if (all.count > 0)
+        keep_routes(l, all.items, all.count);
 }
 
 void compile_members(struct compiler *b)

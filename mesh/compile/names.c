@@ -7,6 +7,7 @@
 #include "mesh/compile/parts.h"
 
 #include "mesh/base/map.h"
+#include "mesh/catalog/routed.h"
 #include "mesh/compile/compile.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/snapshot/member_table.h"
@@ -188,6 +189,8 @@ static void emit_service(const struct compiler *b, const struct service *s, comp
         if (!member_table_find(b->c->members, at, &member)) /* members are listed in any case */
             emit_address(fn, arg, at, at->port);
     }
+    for (const struct former_address *x = routed_find_former(b->self, s); x; x = x->next)
+        emit_address(fn, arg, &x->from.at, x->from.at.port);
 }
 
 void compile_addresses(const struct catalog *c, const struct self *self, compile_address_fn *fn,

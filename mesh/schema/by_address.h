@@ -17,6 +17,8 @@
 /* Prometheus and compatible collectors send it with each scrape. Such a request is a monitor's. */
 #define SCRAPE_HEADER "x-prometheus-scrape-timeout-seconds"
 
+/* Any caller can send that header, so only a request for a page of metrics stays direct by it. */
+bool by_address_is_for_metrics(struct str request_line);
 /* Does a list of monitors have the caller with this name and namespace, or its host? */
 bool by_address_is_monitor(struct str monitors, struct str name, struct str ns, struct str host);
 /* Is the text a list of such names? An empty one is. */

@@ -58,6 +58,12 @@ struct routed_address {
     uint16_t port;
 };
 
+/* One whose instance has been removed, and that programs of this host still dial. */
+struct former_address {
+    struct routed_address from;
+    const struct former_address *next; /* of the same service */
+};
+
 /* A name, its ports and its virtual addresses. */
 struct service {
     struct str key, ns, name, fqdn; /* name: short; for a ServiceEntry host it is the host itself */
@@ -239,6 +245,7 @@ struct self {
     size_t excluded_count;
     const struct map *issuer_keys; /* by where they are fetched -> struct issuer_keys *; NULL: there are none */
     const struct map *name_addresses; /* by dns_name of workloads -> struct name_addresses *; NULL: there are none */
+    const struct map *former_addresses; /* by the key of a service -> struct former_address *; NULL: there are none */
 };
 
 /* Whose the calls of a host are, for rules: those of the one service, or else gateway, if there is exactly one; the host's own

@@ -88,9 +88,8 @@ struct conn {
     struct progress progress;
     uint64_t share_keys[2]; /* where it counts (shares.c); 0: nowhere */
     int64_t started_ms, started_wall_ms;
-    int64_t ends_ms; /* unless the rules admit it again; 0: they do */
-    int64_t
-        reroutes_ms; /* when its service routes calls by address: see conn_admit.c; 0: not set */
+    int64_t ends_ms;     /* unless the rules admit it again; 0: they do */
+    int64_t reroutes_ms; /* when it ends, so that calls by address are routed; 0: never */
 };
 
 /* Takes the descriptor; worker->load was raised for it. NULL: the worker stops. */

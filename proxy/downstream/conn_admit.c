@@ -81,20 +81,11 @@ static void plan_reroute(struct conn *c, const struct admit_verdict *v)
         c->reroutes_ms = loop_now_ms(c->client.worker->loop) + REROUTE_MS;
 }
 
-/* Has its service stopped routing this caller's calls by address? If only the dialled instance has
- * gone, a new connection would fail, so this one is kept. */
 static bool is_no_longer_routed(const struct conn *c, const struct admit_verdict *v)
 {
     const struct connection_info *i = &c->client.info;
-    const struct listener *l = i->is_routed && v->snap ? snapshot_members(v->snap->root) : NULL;
 
-    if (!l || listener_address_route(l, &i->dialled))
-        return false;
-    for (size_t k = 0; k < l->address_route_count; k++) {
-        if (addr_eq(&l->address_routes[k].to, &i->original))
-            return false;
-    }
-    return true;
+    return i->is_routed && v->snap && !snapshot_address_route(v->snap->root, &i->dialled);
 }
 
 static void readmit(struct conn *c)

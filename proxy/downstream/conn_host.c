@@ -85,13 +85,23 @@ const struct address_route *conn_address_route(const struct conn *c)
     return listener_address_route(c->client.info.listener, &c->client.info.original);
 }
 
+/* The called agent ends the connection after it, so that no other request follows. */
+static bool is_scrape(struct str head)
+{
+    return http1_find_header(head, STR(SCRAPE_HEADER)).n > 0 && by_address_is_for_metrics(head) &&
+           http1_find_header(head, STR("upgrade")).n == 0;
+}
+
 bool conn_take_address_route(struct conn *c, struct str head)
 {
     const struct address_route *r = conn_address_route(c);
     struct connection_info *i = &c->client.info;
 
-    if (!r || i->dialled.family || http1_find_header(head, STR(SCRAPE_HEADER)).n > 0)
+    if (!r || i->dialled.family || is_scrape(head))
         return false;
+    routed_dials_note(
+        &c->client.worker->proxy->routed_dials,
+        &(struct routed_dial){r->at, r->service, r->to.port, loop_wall_ms(c->client.worker->loop)});
     replace_destination(c, &r->to);
     i->is_routed = true;
     i->container = (struct addr){0};

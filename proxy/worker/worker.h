@@ -35,6 +35,7 @@
 #include "proxy/worker/policy_counts.h"
 #include "proxy/worker/protocol_hints.h"
 #include "proxy/worker/rate_limit.h"
+#include "proxy/worker/routed_dials.h"
 
 struct cluster_table;
 struct creds;
@@ -194,6 +195,7 @@ struct proxy_shared {
     atomic_llong renewals_due_us;  /* paces the new connections for requests that write */
     struct limiter_table limiters;
     struct policy_counts policies;
+    struct routed_dials routed_dials;
     struct access_log access;
     atomic_uchar listened_ports[(UINT16_MAX + 1) / 8]; /* bits: an application has been seen */
 };

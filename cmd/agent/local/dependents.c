@@ -6,21 +6,6 @@
 #include "mesh/schema/service_name.h"
 #include "proxy/proxy.h"
 
-static bool is_routed(const struct agent_state *a, const struct local_service *s,
-                      struct arena *arena)
-{
-    struct local_service named = {.ns = s->ns, .name = s->name, .account = s->name};
-    const struct service *known;
-
-    agent_name_service(a, &named, arena);
-    known = agent_find_service(a, named.key, arena);
-    for (size_t i = 0; known && i < known->routed_count; i++) {
-        if (known->routed[i].at.port == s->port)
-            return true;
-    }
-    return false;
-}
-
 void dependents_write_sites(const struct agent_state *a, const struct local_service *s,
                             struct json_writer *w)
 {
@@ -31,7 +16,6 @@ void dependents_write_sites(const struct agent_state *a, const struct local_serv
         return;
     json_uint(w, "servicePort", s->service_port);
     arena_init(&arena);
-    json_flag(w, "routed", is_routed(a, s, &arena));
     site_routes_read(&a->held, s, &arena, &routes);
     json_array(w, "sites");
     for (size_t i = 0; i < routes.count; i++) {

@@ -12,7 +12,7 @@ struct agent_state;
 struct json_writer;
 struct local_service;
 
-/* Write the members "servicePort", "routed" and "sites" of a service. */
+/* Write the members "servicePort" and "sites" of a service. */
 void dependents_write_sites(const struct agent_state *a, const struct local_service *s,
                             struct json_writer *w);
 /* Write an object about a service that may have left this host: its "callers", and in

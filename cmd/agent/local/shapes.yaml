@@ -172,7 +172,6 @@ LocalService:
   instance?: string
   port: integer
   servicePort?: integer
-  routed?: boolean
   gateway refused: boolean
   drained? servedElsewhere? published?: boolean
   closed?: boolean. It serves nobody, because an edit has taken it from under a policy.

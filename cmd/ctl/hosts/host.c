@@ -117,7 +117,6 @@ static int remove_run(const struct args *a)
             a->rest[0]);
     if (code < 0) {
         warn_of_unserved(&c);
-        print_warning(&c, "addressWarning");
         print_warning(&c, "envoyWarning");
     }
     return call_done(&c, code < 0 ? EXIT_DONE : code);

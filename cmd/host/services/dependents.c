@@ -107,18 +107,6 @@ static void warn_of_service(const struct args *args, const struct node *s, bool 
         warn_of_callers(facts, name);
 }
 
-static void warn_of_address(const struct node *after, const struct node *s)
-{
-    for (const struct node *n = node_first(after, "services"); n; n = n->next) {
-        if (has_same(n, s, "port"))
-            return;
-    }
-    fprintf(stderr,
-            "weft: warning: calls to port %.*s of this host are no longer routed to other "
-            "instances of %.*s; change the callers that dial this address\n",
-            STR_ARG(node_text(s, "port")), STR_ARG(node_text(s, "name")));
-}
-
 void dependents_warn(const struct args *args, const struct node *before, bool lists_callers,
                      struct arena *a)
 {
@@ -127,8 +115,6 @@ void dependents_warn(const struct args *args, const struct node *before, bool li
     for (const struct node *s = node_first(before, "services"); after && s; s = s->next) {
         const bool name_stays = find(after, s, false) != NULL;
 
-        if (node_is_true(s, "routed"))
-            warn_of_address(after, s);
         if (find(before, s, true) == s && !find(after, s, true) &&
             ((lists_callers && !name_stays) || node_first(s, "sites")))
             warn_of_service(args, s, name_stays, find(before, s, false) == s, lists_callers, a);

@@ -3,10 +3,12 @@
 #include <stdlib.h>
 
 #include "cmd/server/peers/peers.h"
+#include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/traffic/history/parties.h"
 #include "mesh/base/version.h"
+#include "mesh/catalog/scope.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/by_address.h"
 #include "store/records/registry.h"
@@ -21,15 +23,28 @@ struct tally {
     bool is_selected;
 };
 
-struct search {
+struct direct_key {
+    const struct history_key *key;
+    const struct direct_key *next; /* of the same service */
+};
+
+struct bypass {
     const struct server_state *server;
     const struct history *history;
+    struct map keys;        /* party_key() of a service -> struct direct_key */
+    struct parties parties; /* begun for the first caller that has only an address */
+    struct object_list sidecars;
+    struct arena *arena;
+};
+
+struct search {
+    struct bypass *all;
+    const struct server_state *server;
     const struct service *service;
     struct str host;
     int64_t from_ms;
     struct map callers;        /* "KIND NAMESPACE/NAME" -> struct tally */
     struct map instance_hosts; /* the set of their names */
-    struct parties parties;    /* begun for the first caller that has only an address */
     struct arena *arena;
 };
 
@@ -45,15 +60,6 @@ static int64_t changed_ms(const struct server_state *server, const struct servic
     if (!o || revision_find(server->revisions, (int64_t)o->meta.revision, a, &entry, &ignored))
         return 0;
     return entry.at_ms;
-}
-
-static bool is_bypass(const struct search *x, const struct history_key *k)
-{
-    const struct party service = {PARTY_SERVICE, x->service->ns, x->service->name};
-
-    return is_same_party(&k->name.edge.to, &service) &&
-           (history_is_by_address(k) || k->name.edge.from.kind == PARTY_ADDRESS) &&
-           (k->open > 0 || k->served_ms >= x->from_ms);
 }
 
 /* An instance is named by its host, with a port if that has several. */
@@ -91,6 +97,52 @@ static bool passes_no_router(const struct search *x, const struct history_key *k
                  may_have_older_agent(x->server, h));
 }
 
+/* Return the namespace and the labels with which a member calls. */
+static struct caller caller_at(const struct search *x, const struct registry_host *h,
+                               const struct party *from)
+{
+    struct labels *labels = ARENA_NEW(x->arena, struct labels);
+    size_t count, i = 0;
+    const struct registry_workload *w = registry_workloads_of(x->server->registry, h->id, &count);
+
+    while (i < count && !(str_eq(w[i].ns, from->ns) && str_eq(w[i].service, from->name)))
+        i++;
+    if (i == count)
+        return (struct caller){.ns = registry_host_namespace(h), .labels = labels};
+    labels->count = w[i].label_count;
+    labels->items = ARENA_ARRAY(x->arena, labels->count + 1, struct label);
+    for (size_t k = 0; k < labels->count; k++)
+        labels->items[k] = (struct label){w[i].labels[k].name, w[i].labels[k].value};
+    return (struct caller){
+        .ns = w[i].ns, .labels = labels, .is_gateway = from->kind == PARTY_GATEWAY};
+}
+
+static bool sees_service(const struct search *x, const struct caller *who)
+{
+    struct scope scope;
+    bool sees;
+
+    scope_init(&scope, x->all->sidecars.items, x->all->sidecars.count,
+               str_from(x->server->settings.root_namespace), who);
+    sees = service_is_exported(x->service, who->ns) && scope_sees(&scope, x->service);
+    scope_done(&scope);
+    return sees;
+}
+
+/* Find the reasons why the caller's host does not route the calls to this service. */
+static void examine_host(const struct search *x, struct str host, struct bypass_caller *c)
+{
+    const struct registry_host *h = registry_host_named(x->server->registry, host);
+    struct caller who;
+
+    if (!h)
+        return;
+    who = caller_at(x, h, &c->party);
+    c->has_envoy = presence_has_envoy(x->server->presences, h->id);
+    c->lacks_service = !sees_service(x, &who);
+    c->is_unroutable |= c->has_envoy || c->lacks_service;
+}
+
 static bool is_peer(const struct search *x, const struct call_name *n)
 {
     const struct party service = {PARTY_SERVICE, x->service->ns, x->service->name};
@@ -116,9 +168,9 @@ static struct bypass_caller find_caller(struct search *x, const struct history_k
         c.is_unroutable = c.keeps_connection || passes_no_router(x, k);
         return c;
     }
-    if (!x->parties.server)
-        parties_init(&x->parties, x->server, x->history);
-    joined = parties_find_member(&x->parties, c.party.name, &c.party);
+    if (!x->all->parties.server)
+        parties_init(&x->all->parties, x->server, x->all->history);
+    joined = parties_find_member(&x->all->parties, c.party.name, &c.party);
     if (joined)
         *host = joined->name;
     c.is_unroutable = c.keeps_connection || !joined;
@@ -128,12 +180,13 @@ static struct bypass_caller find_caller(struct search *x, const struct history_k
 static void count_key(struct search *x, const struct history_key *k)
 {
     struct str host;
-    const struct bypass_caller c = find_caller(x, k, &host);
+    struct bypass_caller c = find_caller(x, k, &host);
     const struct party *from = &c.party;
     const struct str key =
         arena_printf(x->arena, "%d %.*s", (int)from->kind, STR_ARG(party_key(from, x->arena)));
     struct tally *t = map_get(&x->callers, key);
 
+    examine_host(x, host, &c);
     if (x->service->routes_by_address && !c.is_unroutable)
         return;
     if (!t) {
@@ -147,6 +200,8 @@ static void count_key(struct search *x, const struct history_key *k)
                             by_address_is_monitor(x->service->monitors, from->name, from->ns, host);
     t->caller.is_peer |= is_peer(x, &k->name);
     t->caller.keeps_connection |= c.keeps_connection;
+    t->caller.has_envoy |= c.has_envoy;
+    t->caller.lacks_service |= c.lacks_service;
     t->caller.is_unroutable |= c.is_unroutable;
     t->is_selected |= is_on_host(k->name.instance, x->host);
 }
@@ -159,25 +214,62 @@ static int compare_callers(const void *x, const void *y)
     return order ? order : str_cmp(a->party.ns, b->party.ns);
 }
 
-struct bypass_list bypass_find(const struct server_state *server, const struct history *h,
-                               const struct service *s, struct str host, struct arena *a)
+struct bypass *bypass_begin(const struct server_state *server, const struct history *h,
+                            struct arena *a)
 {
-    struct search x = {.server = server, .history = h, .service = s, .host = host, .arena = a};
+    struct bypass *b = ARENA_NEW(a, struct bypass);
+    const struct map_entry *e;
+    struct object *const *objects;
+    size_t count;
+
+    *b = (struct bypass){.server = server, .history = h, .arena = a};
+    for (size_t i = 0; h && (e = map_each(&h->keys.by_text, &i));) {
+        const struct history_key *k = e->value;
+        struct direct_key *one;
+
+        if (k->name.edge.to.kind != PARTY_SERVICE ||
+            (!history_is_by_address(k) && k->name.edge.from.kind != PARTY_ADDRESS) ||
+            (k->open == 0 && k->served_ms < h->now_ms - BYPASS_RECENT_MS))
+            continue;
+        one = ARENA_NEW(a, struct direct_key);
+        *one = (struct direct_key){k, map_put(&b->keys, party_key(&k->name.edge.to, a), one)};
+    }
+    objects = publish_objects(server->publish, &count);
+    for (size_t i = 0; b->keys.count > 0 && i < count; i++) {
+        if (objects[i]->meta.kind->id == KIND_SIDECAR)
+            object_list_add(&b->sidecars, a, objects[i]);
+    }
+    return b;
+}
+
+void bypass_end(struct bypass *b)
+{
+    map_done(&b->keys);
+    if (b->parties.server)
+        parties_done(&b->parties);
+}
+
+struct bypass_list bypass_find(struct bypass *b, const struct service *s, struct str host)
+{
+    struct arena *a = b->arena;
+    struct search x = {.all = b, .server = b->server, .service = s, .host = host, .arena = a};
+    const struct direct_key *one =
+        map_get(&b->keys, party_key(&(struct party){PARTY_SERVICE, s->ns, s->name}, a));
     struct bypass_list list = {0};
     const struct map_entry *e;
 
-    if (!h)
+    if (!one)
         return list;
-    x.from_ms = h->now_ms - BYPASS_RECENT_MS;
+    x.from_ms = b->history->now_ms - BYPASS_RECENT_MS;
     if (s->routes_by_address)
-        x.from_ms = MAX(x.from_ms, changed_ms(server, s, a) + DELIVERY_MS);
+        x.from_ms = MAX(x.from_ms, changed_ms(b->server, s, a) + DELIVERY_MS);
     for (size_t i = 0; i < s->workload_count; i++) {
         if (s->workloads[i]->host.n > 0)
             map_put(&x.instance_hosts, s->workloads[i]->host, &x);
     }
-    for (size_t i = 0; (e = map_each(&h->keys.by_text, &i));) {
-        if (is_bypass(&x, e->value))
-            count_key(&x, e->value);
+    for (; one; one = one->next) {
+        if (one->key->open > 0 || one->key->served_ms >= x.from_ms)
+            count_key(&x, one->key);
     }
     list.callers = ARENA_ARRAY(a, x.callers.count + 1, struct bypass_caller);
     for (size_t i = 0; (e = map_each(&x.callers, &i));) {
@@ -189,8 +281,6 @@ struct bypass_list bypass_find(const struct server_state *server, const struct h
     qsort(list.callers, list.count, sizeof(*list.callers), compare_callers);
     map_done(&x.callers);
     map_done(&x.instance_hosts);
-    if (x.parties.server)
-        parties_done(&x.parties);
     return list;
 }
 
@@ -203,7 +293,7 @@ static void add_step(struct str *remedy, struct str step, struct arena *a)
 static struct str find_remedy(const struct service *s, struct bypass_list list, struct arena *a)
 {
     bool has_stranger = false, has_connection = false, has_other = false, has_peer = false,
-         has_client = false;
+         has_client = false, has_envoy = false, lacks_service = false;
     struct str remedy = STR("");
 
     for (const struct bypass_caller *c = list.callers; c < list.callers + list.count; c++) {
@@ -211,6 +301,10 @@ static struct str find_remedy(const struct service *s, struct bypass_list list, 
         if (c->is_monitor || c->is_peer)
             continue;
         has_client = true;
+        has_envoy |= c->has_envoy;
+        lacks_service |= c->lacks_service;
+        if (c->has_envoy || c->lacks_service)
+            continue;
         has_stranger |= c->party.kind == PARTY_ADDRESS;
         has_connection |= c->keeps_connection;
         has_other |= c->party.kind != PARTY_ADDRESS && !c->keeps_connection;
@@ -219,7 +313,11 @@ static struct str find_remedy(const struct service *s, struct bypass_list list, 
         return STR("its instances may need that to reach each other");
     if (has_stranger)
         add_step(&remedy, STR("join their hosts to the mesh"), a);
-    if (!s->routes_by_address)
+    if (has_envoy)
+        add_step(&remedy, STR("make those with Envoy call it by name"), a);
+    if (lacks_service)
+        add_step(&remedy, STR("let their Sidecar and its exportTo admit the service"), a);
+    if (!s->routes_by_address && (has_stranger || has_connection || has_other || lacks_service))
         add_step(&remedy,
                  arena_printf(a,
                               "give Service %.*s the annotation " BY_ADDRESS_ANNOTATION

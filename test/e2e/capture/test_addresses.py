@@ -244,6 +244,13 @@ while app != sys.argv[2]:
     print(app)
     time.sleep(0.1)
 """
+AFTER_SCRAPE = """import http.client, sys
+kept = http.client.HTTPConnection(sys.argv[1], 8080)
+for path, headers in ("/metrics", {"X-Prometheus-Scrape-Timeout-Seconds": "10"}), ("/", {}):
+    kept.request("GET", path, headers=headers)
+    answer = kept.getresponse()
+    print(answer.read() and answer.headers["x-app"])
+"""
 NO_AUTO_MTLS = """apiVersion: mesh.istio.io/v1alpha1
 kind: MeshConfig
 metadata: {name: default, namespace: istio-system}
@@ -319,8 +326,8 @@ def test_a_service_can_have_them_routed():
         first, second = hosts
         client, monitor = mesh.host("client").join(), mesh.host("monitor").join()
 
-        def served(host, port, at=second.ip4, **more):
-            return {host.http(f"http://{at}:{port}/", **more).headers.get("x-app") for _ in range(6)}
+        def served(host, port, at=second.ip4, path="/", **more):
+            return {host.http(f"http://{at}:{port}{path}", **more).headers.get("x-app") for _ in range(6)}
 
         mesh.apply(SUBSET + virtual_service("- route:\n" + to("v1")))
         wait_until("it is called as a member", lambda: "sa/host-" in caller(client.http(f"http://{second.ip4}:8080/")))
@@ -349,7 +356,9 @@ def test_a_service_can_have_them_routed():
         assert refused.returncode == 4 and "needs enableAutoMtls" in refused.stderr
         assert kept.popen.wait(PATIENCE) == 0, kept.text()
         assert served(client, 8080) == served(client, 8080, f"[{second.ip6}]") == served(second, 8080) == {"v1"}
-        assert served(client, 8080, headers=SCRAPE) == served(monitor, 8080) == served(monitor, 8081) == {"v2"}
+        assert served(monitor, 8080) == served(monitor, 8081) == {"v2"}
+        assert served(client, 8080, headers=SCRAPE) == {"v1"}
+        assert client.run(PYTHON, "-c", AFTER_SCRAPE, second.ip4).stdout.split() == ["v2", "v1"]
         assert "subset v1" in mesh.control.weft("explain", "client", f"{second.ip4}:8080").stdout
         kept = client.start("back", PYTHON, "-uc", UNTIL_SERVED, second.ip4, "v2")
         wait_until("its connection is routed", lambda: "v1" in kept.text())
@@ -374,10 +383,43 @@ def test_a_service_can_have_them_routed():
         mesh.start_server()
         mesh.delete("Service", "web")
         assert served(client, 8080) == {None} and served(client, 8080, first.ip4) == {"v1"}
-        assert f"calls to {second.ip4} are no longer routed" in mesh.control.weft("host", "remove", "v2").stderr
-        assert "no longer routed" not in first.weft("agent", "reload").stderr
-        said = first.service("raw", 8082, protocol="tcp").weft("agent", "reload").stderr
-        assert "calls to port 8081 of this host are no longer routed" in said
+
+
+def test_a_dialled_address_stays_routed_without_its_instance():
+    with Mesh() as mesh:
+        mesh.server()
+        first, second, third = [
+            mesh.host(name).app("web", 8080, APP, NAME=name).service("web", 8080).join(services="web,other")
+            for name in ("first", "second", "third")
+        ]
+        client, idle = mesh.host("client").join(), mesh.host("idle").join()
+        mesh.apply(service("web", 8080, {"weft/calls-by-address": "routed"}))
+
+        def served(host, at):
+            return {host.http(f"http://{at.ip4}:8080/").headers.get("x-app") for _ in range(6)}
+
+        def instances():
+            return mesh.control.weft("describe", "service", "web").stdout.count(": in use")
+
+        for at in (second, third):
+            wait_until("it is routed", lambda: "first" in served(client, at))
+        wait_until("it is routed for its own host", lambda: "first" in served(second, second))
+        (second.config / "services.d" / "web.ini").unlink()
+        assert second.weft("agent", "reload").returncode == 0
+        assert mesh.control.weft("host", "remove", "third").returncode == 0
+        wait_until("both have gone", lambda: instances() == 1)
+        wait_until("the address is free for others", lambda: served(idle, second) == {"second"})
+        for host, at in ((client, second), (client, third), (second, second)):
+            wait_until("it is still routed", lambda: served(host, at) == {"first"})
+        wait_until("status says it", lambda: "no longer an instance of" in client.weft("status").stdout)
+        client.agent.stop()
+        client.start_agent()
+        assert served(client, second) == served(client, third) == {"first"}
+        assert second.service("other", 8080).weft("agent", "reload").returncode == 0
+        wait_until("another service has the address", lambda: served(client, second) == {"second"})
+        third.agent.stop()
+        mesh.delete("Service", "web")
+        assert "first" not in served(client, third)
 
 
 def test_a_connection_from_before_the_join_is_named():

@@ -49,6 +49,10 @@ def only(service, *accounts, **metadata):
     )
 
 
+def said(done):
+    return done.stdout + done.stderr
+
+
 def test_the_first_policy_stops_for_connections_from_before_the_join(m):
     db = m.host("db").app("db", 5432, APP, MODE="echo").service("db", 5432, protocol="tcp")
     orders = web(m.host("orders"), "orders")
@@ -72,26 +76,35 @@ def test_the_first_policy_stops_for_connections_from_before_the_join(m):
     stopped = allow()
     assert stopped.returncode != 0 and "restart the programs" in stopped.stderr and works()
     pool.stdin.close()
-    wait_until("the pool is gone", lambda: "reset" not in allow("--dry-run").stdout, every=0.5)
+    wait_until("the pool is gone", lambda: "reset" not in said(allow("--dry-run")), every=0.5)
     must(allow())
 
 
-def test_an_applied_first_policy_says_that_it_resets_older_connections(m):
-    queue = m.host("queue").app("queue", 5432, APP, MODE="echo").service("queue", 5432, protocol="tcp")
-    worker = m.host("worker")
+@pytest.mark.parametrize("name", ["applied", "allowed"])
+def test_a_first_policy_resets_older_connections_only_by_force(m, name):
+    queue = m.host(name).app(name, 5432, APP, MODE="echo").service(name, 5432, protocol="tcp")
+    worker = m.host(f"{name}-worker")
     pool = worker.start("pool", PYTHON, "-c", POOL, queue.ip4, stdin=subprocess.PIPE, stdout=subprocess.PIPE).popen
+    policy = only(name, "orders")
 
-    def apply(policy):
-        return m.control.weft("apply", "-f", "-", text=policy).stderr
+    def works():
+        pool.stdin.write(b"\n")
+        pool.stdin.flush()
+        return pool.stdout.readline() == b"True\n"
 
-    pool.stdin.write(b"\n")
-    pool.stdin.flush()
-    assert pool.stdout.readline() == b"True\n"
+    def apply(text, *flags):
+        return m.control.weft("apply", "-f", "-", *flags, text=text)
+
+    assert works()
     queue.join().settle()
-    wait_until("it is reported", lambda: worker.ip4 in m.control.weft("secure", "queue", "--check").stdout, every=0.5)
-    assert "resets" not in apply(only("other", "orders"))
-    assert "resets" not in apply(only("queue", "orders", annotations={"istio.io/dry-run": "true"}))
-    assert "resets 1 open connection " in apply(only("queue", "orders"))
+    wait_until("it is reported", lambda: "resets 1 open connection " in apply(policy, "--dry-run").stderr, every=0.5)
+    must(apply(only("other", "orders")))
+    must(apply(only(name, "orders", annotations={"istio.io/dry-run": "true"}).replace(name, f"{name}-trial", 1)))
+    stopped = apply(policy, "--wait")
+    assert stopped.returncode == 5 and f"{worker.ip4} to default/{name}" in stopped.stderr
+    assert "--force" in stopped.stderr and m.api("POST", "/v1/apply", json.loads(policy[4:]))[0] == 409 and works()
+    must(apply(policy, "--force") if name == "applied" else m.control.weft("allow", "10.1.0.1", name, "--force"))
+    wait_until("it is reset", lambda: not works())
 
 
 def test_the_check_forgets_a_caller_that_has_joined_and_lists_ports_outside(m):
@@ -119,6 +132,9 @@ def test_the_check_forgets_a_caller_that_has_joined_and_lists_ports_outside(m):
     assert ":9100" in check().stdout
     must(m.control.weft("secure", "api", "--wait"))
     assert monthly.http(url).status == 200
+    assert "not known" not in check().stdout
+    api.agent.stop()
+    assert "ports outside the mesh are not known for api:" in check().stdout
 
 
 def test_a_site_follows_the_split_of_its_service(m):
@@ -173,6 +189,25 @@ def test_a_new_route_names_the_callers_that_bypass_it(m):
     assert "weft/calls-by-address: routed" in m.control.weft("apply", "-f", "-", text=route).stderr
 
 
+def test_a_drain_names_a_caller_whose_sidecar_omits_a_routed_service(m):
+    news = web(m.host("news"), "news").join()
+    reader = web(m.host("reader"), "reader").join()
+    scope = {
+        "workloadSelector": {"labels": {"app": "reader"}},
+        "egress": [{"hosts": ["./mail.default.svc.cluster.local"]}],
+    }
+    m.apply(
+        document("Service", "news", {"ports": [{"port": 8080}]}, annotations={"weft/calls-by-address": "routed"})
+        + document("Sidecar", "reader", scope)
+    )
+
+    def bypassed():
+        assert reader.http(f"http://{news.ip4}:8080/").status == 200
+        return " ".join(m.api("POST", "/v1/hosts/news/drain?dryRun=true", {})[1]["bypassed"])
+
+    wait_until("it is named", lambda: "reader" in (text := bypassed()) and "their Sidecar" in text, every=0.5)
+
+
 def test_a_trial_lists_a_connection_that_is_open_already(m):
     ledger = m.host("ledger").service("ledger", 5432, protocol="tcp").app("ledger", 5432, APP, MODE="banner").join()
     replica = m.host("replica").join()
@@ -188,7 +223,7 @@ def test_a_trial_lists_a_connection_that_is_open_already(m):
 
 def test_a_trial_lists_whom_it_would_refuse_and_hosts_have_names(m):
     c = m.control
-    web(m.host("stock"), "stock").join()
+    stock = web(m.host("stock"), "stock").join()
     listed, job = web(m.host("cart"), "cart").join(), m.host("job").join()
     trial = {"annotations": {"istio.io/dry-run": "true"}}
 
@@ -214,4 +249,36 @@ def test_a_trial_lists_whom_it_would_refuse_and_hosts_have_names(m):
     must(c.weft("host", "eject", "job"))
     assert f"{account} is not in the mesh" in c.weft("analyze").stdout
     must(c.weft("host", "remove", "job"))
-    assert f"{account} (a host that is gone)" in c.weft("policy", "suggest", "stock").stdout
+    comments, _, suggested = c.weft("policy", "suggest", "stock").stdout.partition("apiVersion")
+    assert f"{account} (a host that is gone)" in comments and "sa/cart" in suggested and account not in suggested
+    assert "agent's start" not in c.weft("describe", "service", "stock").stdout
+    stock.agent.stop()
+    stock.start_agent()
+    wait_until(
+        "the restart is named",
+        lambda: "agent's start are not known for stock" in c.weft("describe", "service", "stock").stdout,
+    )
+
+
+def test_a_host_keeps_the_audit_rows_that_no_server_has_taken(m):
+    busy = web(m.host("busy"), "busy").join().settle()
+    file = busy.state / "agent" / "deploy-audit.json"
+
+    def restart_with(*actions):
+        rows = [
+            {"id": f"{i}", "user": "ann", "action": a, "reason": f"r{i}", "endedAtMs": 1} for i, a in enumerate(actions)
+        ]
+        busy.agent.stop()
+        file.write_text(json.dumps(rows))
+        busy.start_agent()
+
+    def waiting():
+        return [row["id"] for row in json.loads(file.read_text())]
+
+    # The server refuses the first row, and takes 200 of the others in an hour.
+    restart_with("unknown", *["drain"] * 1199)
+    wait_until("the server has taken its share", lambda: len(waiting()) <= 1000, every=0.5)
+    for command in (["drain", "busy"], ["deploy", "busy", "--", "true"]):
+        refused = busy.weft(*command)
+        assert refused.returncode != 0 and "not in the audit log yet" in refused.stderr
+    assert waiting() == ["0", *map(str, range(201, 1200))]

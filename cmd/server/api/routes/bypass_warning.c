@@ -87,18 +87,22 @@ static bool brings_denial(const struct api_call *c, const struct change *x, cons
     return does;
 }
 
-static void warn(const struct api_call *c, struct change *x, const struct history *h,
+/* Returns false if nobody calls the service by address. */
+static bool warn(const struct api_call *c, struct change *x, struct bypass *calls,
                  const struct service *s)
 {
-    const struct object *routing = find_routing(x, s);
+    const struct object *routing;
     struct service after = *s;
     struct bypass_list list;
     struct str text, peer = STR_NONE;
     size_t count = 0;
 
+    if (bypass_find(calls, s, STR_NONE).count == 0)
+        return false;
+    routing = find_routing(x, s);
     if (routing)
         after.monitors = labels_get(&routing->meta.annotations, STR(MONITORS_ANNOTATION));
-    list = bypass_find(c->server, h, &after, STR_NONE, x->arena);
+    list = bypass_find(calls, &after, STR_NONE);
     after.routes_by_address |= routing != NULL;
     for (size_t i = 0; i < list.count; i++) {
         const struct bypass_caller *one = &list.callers[i];
@@ -120,6 +124,7 @@ static void warn(const struct api_call *c, struct change *x, const struct histor
             STR("a route that answers 401 or 403 does not stop them; use an AuthorizationPolicy");
     else if (text.n)
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING, "%.*s", STR_ARG(text));
+    return true;
 }
 
 /* Add each name by which a list of monitors can mean a caller. */
@@ -170,6 +175,7 @@ void bypass_warning_add(const struct api_call *c, struct change *x, const struct
     const struct history *h = traffic_history(c->api->traffic);
     const struct map_entry *e;
     struct map routed = {0};
+    struct bypass *calls;
     size_t count = 0;
 
     if (!c->caller.reads_own) /* it would tell which names other namespaces have */
@@ -179,38 +185,14 @@ void bypass_warning_add(const struct api_call *c, struct change *x, const struct
             add_services(publish_catalog(c->server->publish), x->objects.items[i], x->arena,
                          &routed);
     }
-    for (size_t i = 0; h && routed.count > 0 && count < BYPASS_WARNINGS_MAX &&
-                       (e = map_each(&h->keys.by_text, &i));) {
-        const struct history_key *k = e->value;
-        const struct party *to = &k->name.edge.to;
-        const struct service *s;
+    if (routed.count == 0)
+        return;
+    calls = bypass_begin(c->server, h, x->arena);
+    for (size_t i = 0; count < BYPASS_WARNINGS_MAX && (e = map_each(&routed, &i));) {
+        const struct service *s = e->value;
 
-        if (!history_is_by_address(k) && k->name.edge.from.kind != PARTY_ADDRESS)
-            continue;
-        s = map_del(&routed,
-                    arena_printf(x->arena, "%.*s/%.*s", STR_ARG(to->ns), STR_ARG(to->name)));
-        if (s && read_access_allows(&c->caller, s->ns)) {
-            warn(c, x, h, s);
-            count++;
-        }
+        count += read_access_allows(&c->caller, s->ns) && warn(c, x, calls, s);
     }
+    bypass_end(calls);
     map_done(&routed);
-}
-
-struct str bypass_warning_of_removal(struct api_call *c, const struct registry_host *h)
-{
-    const struct catalog *all = publish_catalog(c->server->publish);
-
-    for (size_t i = 0; i < all->service_count; i++) {
-        const struct service *s = all->services[i];
-
-        for (size_t k = 0; s->routes_by_address && k < s->workload_count; k++) {
-            if (str_eq(s->workloads[k]->host_id, h->id))
-                return arena_printf(&c->arena,
-                                    "calls to %.*s are no longer routed to other instances of "
-                                    "%.*s; change the callers that dial this address",
-                                    STR_ARG(h->address), STR_ARG(s->name));
-        }
-    }
-    return STR_NONE;
 }

@@ -46,18 +46,19 @@ static const struct workload *find_chosen(const struct service *s,
 struct node *drain_effects_bypassed(struct api_call *c, const struct instance_choice *choice)
 {
     const struct catalog *all = publish_catalog(c->server->publish);
-    const struct history *history = traffic_history(c->api->traffic);
     struct arena *a = &c->arena;
+    struct bypass *calls = bypass_begin(c->server, traffic_history(c->api->traffic), a);
     struct node *list = node_new(a, NODE_LIST);
 
     for (size_t i = 0; i < all->service_count; i++) {
         const struct service *s = all->services[i];
         const struct workload *w = find_chosen(s, choice);
         const struct str text =
-            w ? bypass_describe(s, bypass_find(c->server, history, s, w->host, a), a) : STR_NONE;
+            w ? bypass_describe(s, bypass_find(calls, s, w->host), a) : STR_NONE;
 
         if (text.n > 0)
             node_append(list, node_string(a, text));
     }
+    bypass_end(calls);
     return list;
 }

@@ -3,6 +3,7 @@
 
 #include "mesh/catalog/routed.h"
 #include "mesh/kinds/service.h"
+#include "mesh/schema/by_address.h"
 #include "mesh/schema/role.h"
 
 TEST(only_the_registered_port_of_a_hosts_instance_is_routed)
@@ -48,5 +49,33 @@ TEST(only_the_registered_port_of_a_hosts_instance_is_routed)
         assert_int_equal(s.routed[0].port, rows[i].port);
         assert_int_equal(s.routed[0].at.port, rows[i].port ? rows[i].registered : 0);
         arena_done(&a);
+    }
+}
+
+TEST(only_a_request_for_metrics_can_be_a_scrape)
+{
+    static const struct {
+        const char *line;
+        bool is;
+    } rows[] = {
+        {"GET /metrics HTTP/1.1", true},
+        {"GET /v1/agent/metrics?format=a.b HTTP/1.1", true},
+        {"GET /actuator/prometheus HTTP/1.1", true},
+        {"POST /metrics HTTP/1.1", false},
+        {"GET /admin HTTP/1.1", false},
+        {"GET /admin?/metrics HTTP/1.1", false},
+        {"GET /admin#/metrics HTTP/1.1", false},
+        {"GET /admin;/metrics HTTP/1.1", false},
+        {"GET /admin.php/metrics HTTP/1.1", false},
+        {"GET /admin%3f/metrics HTTP/1.1", false},
+        {"GET /metrics/../admin HTTP/1.1", false},
+        {"GET /admin\r\nx:/metrics y", false},
+        {"GET  HTTP/1.1", false},
+        {"", false},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        if (by_address_is_for_metrics(str_from(rows[i].line)) != rows[i].is)
+            fail_msg("%s", rows[i].line);
     }
 }

@@ -130,10 +130,13 @@ TEST(callers_that_reach_an_instance_by_address_are_named)
     for (size_t i = 0; i < 2 * COUNT(rows); i++) {
         struct history *h = history_new(NOW_MS);
         struct bypass_list list;
+        struct bypass *calls;
 
         api.routes_by_address = i % 2;
         (void)add(h, &rows[i / 2].report);
-        list = bypass_find(&server, h, &api, str_from(rows[i / 2].host), &w.arena);
+        calls = bypass_begin(&server, h, &w.arena);
+        list = bypass_find(calls, &api, str_from(rows[i / 2].host));
+        bypass_end(calls);
         assert_string_equal(arena_str(&w.arena, bypass_describe(&api, list, &w.arena)).p,
                             i % 2 ? rows[i / 2].if_routed : rows[i / 2].if_direct);
         history_free(h);
