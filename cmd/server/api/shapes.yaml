@@ -88,6 +88,7 @@ Change:
   confirmBy?: time
   held?: string. Why no host gets the revision yet, after a restore.
   opensAccess?: boolean. The rollback or revert needs `openAccess`; `warnings` say why.
+  resets?: integer. Open connections that a first policy ends, which needs `force`.
   results: DocumentResult[]
   warnings?: Finding[]
   refused?: RefusedCallers
@@ -313,7 +314,6 @@ DELETE /v1/hosts/{host}:
   200:
     removed: boolean
     unserved: string[]. The services that have lost their last instance.
-    addressWarning?: string. Calls to the host's address are no longer routed.
     envoyWarning?: string. Which Envoys keep the host's open streams.
 POST /v1/hosts/{host}/eject:
   200:
@@ -495,7 +495,10 @@ CatalogService:
   addresses? blocks?: string[]
   ports: Port[]
   external? originalDst? named? yieldsName?: boolean
-  sans? sessionCookie? sessionHeader? exportTo?: string
+  sans? sessionCookie? sessionHeader? exportTo? monitors?: string
+  routed?:
+    - address network?: string
+      port: integer
   since?: integer. In seconds since 1970.
 
 ServiceEndpoints:

@@ -2,7 +2,6 @@
 #include "cmd/cli/host_verdict.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/api_servers.h"
-#include "cmd/server/api/routes/bypass_warning.h"
 #include "cmd/server/api/routes/bypassed_policies.h"
 #include "cmd/server/api/routes/envoy_warning.h"
 #include "cmd/server/api/routes/routes.h"
@@ -451,7 +450,6 @@ void api_remove_host(struct api_call *c)
     const struct node *last = api_find_last_instances(c, h ? h->id : STR_NONE);
     const struct str member =
         h && h->state == REGISTRY_ACTIVE ? arena_str(&c->arena, h->name) : STR_NONE;
-    const struct str dialled = member.n > 0 ? bypass_warning_of_removal(c, h) : STR_NONE;
     const struct str holder =
         member.n > 0 && !has_expired(c->server, h) ? arena_str(&c->arena, h->id) : STR_NONE;
     struct err err;
@@ -463,7 +461,6 @@ void api_remove_host(struct api_call *c)
     }
     json_bool(api_begin(c), "removed", true);
     api_write_unserved(c, STR_NONE, last);
-    json_str_if(&c->writer, "addressWarning", dialled);
     if (member.n > 0)
         json_str_if(&c->writer, "envoyWarning", envoy_warning_of_removal(c, member, &c->arena));
     api_end(c, 200);
