@@ -265,6 +265,26 @@ const struct moved_route *entrances_list(struct world *w, const struct object_li
     return x.routes;
 }
 
+const struct moved_route *entrances_list_former(struct world *w, const struct derivation *before,
+                                                struct str host)
+{
+    struct multimap_list staying = multimap_get(&w->index->gateway_hosts, host);
+    struct listing x = {
+        .w = w, .derivation = before, .is_before = true, .trusts_proxies = trusts_proxies(w)};
+
+    for (const struct object *o; (o = pop_last(&staying)) && world_may_search(w, 1);) {
+        if (!world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name))
+            add_entrances(&x, find(&x, &o->meta));
+    }
+    for (size_t i = 0; i < w->touched->count && world_may_search(w, 1); i++) {
+        if (w->touched->items[i]->meta.kind->id == KIND_VIRTUAL_SERVICE)
+            add_entrances(&x, w->replaced[i]);
+    }
+    list_state(&x, &(struct object_list){0}, before != w->index->derivation);
+    map_done(&x.by_label);
+    return x.routes;
+}
+
 const struct moved_route *entrances_list_moved(struct world *w, const struct derivation *before,
                                                bool wants_new)
 {

@@ -26,5 +26,8 @@ struct moved_route {
  * `wants_new`, the routes that had no entrance are listed too. */
 const struct moved_route *entrances_list_moved(struct world *w, const struct derivation *before,
                                                bool wants_new);
+/* List the routes that may have had this host, with their entrances before the change. */
+const struct moved_route *entrances_list_former(struct world *w, const struct derivation *before,
+                                                struct str host);
 /* List the routes of these VirtualServices, with their entrances after the change. */
 const struct moved_route *entrances_list(struct world *w, const struct object_list *rules);

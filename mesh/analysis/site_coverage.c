@@ -2,7 +2,8 @@
  *
  * A request enters a route by a gateway, a port and a host name (entrances.h). A policy that
  * applied to some entrance before the change must apply to each gateway, port and host that the
- * change adds, or the change is refused. The same change may edit the policy, or delete it.
+ * change adds, or the change is refused. The same change may edit the policy, or delete it. A host
+ * that another route has served in the same way gains nothing, and may be added.
  *
  * A route that is new to a host is compared with the policies that name the host. So it makes no
  * difference whether a former route was deleted earlier, or still exists beside it. A policy that
@@ -25,6 +26,7 @@
 struct review {
     struct world *w;
     struct findings *f;
+    const struct derivation *before;
     struct object_list general; /* the policies for any host, or for a wildcard */
     const struct moved_route *route;
     struct object_list policies; /* those that may concern the route */
@@ -360,6 +362,73 @@ static struct verdict judge(const struct review *x, const struct object *policy,
     return judge_rules(x->w, policy, e, fields | (was_wildcard ? BY_PART : 0));
 }
 
+/* ---- a host that comes from another route ---- */
+
+static bool is_for_other_hosts(const struct node *rule, struct str host)
+{
+    const struct node *m = node_first(rule, "match");
+
+    while (m && !str_has(host, '*') && node_path(m, "authority.exact") &&
+           !match_host_covers(url_host_of(node_text(m, "authority.exact")), host))
+        m = m->next;
+    return node_first(rule, "match") && !m;
+}
+
+static bool has_same(const struct node *a, const struct node *b, const char *path)
+{
+    const struct node *x = node_path(a, path), *y = node_path(b, path);
+
+    return x && y ? node_eq(x, y) : x == y;
+}
+
+static bool forwards_alike(const struct node *a, const struct node *b)
+{
+    return has_same(a, b, "route") && has_same(a, b, "delegate") && has_same(a, b, "rewrite") &&
+           has_same(a, b, "headers.request") && has_same(a, b, "fault");
+}
+
+/* The host must keep its rules, unless it had a single one for all requests. */
+static bool leads_no_further(const struct entrance *former, const struct entrance *e)
+{
+    struct arena a = {0};
+    const struct node *had = node_first(encode_spec(former->rules, &a), "http"),
+                      *r = node_first(encode_spec(e->rules, &a), "http");
+    const bool took_all = had && !had->next && !node_path(had, "match");
+    bool is = had && r;
+
+    for (; r && is; r = r->next) {
+        if (is_for_other_hosts(r, e->host) ||
+            (took_all && !node_path(r, "route") && !node_path(r, "delegate")))
+            continue;
+        is = had && forwards_alike(had, r) && (took_all || has_same(had, r, "match"));
+        had = is && !took_all ? had->next : had;
+    }
+    arena_done(&a);
+    return is;
+}
+
+static bool is_same_entrance(const struct entrance *a, const struct entrance *b)
+{
+    return str_eq(a->host, b->host) && a->port == b->port &&
+           str_eq(a->gateway->meta.ns, b->gateway->meta.ns) &&
+           str_eq(a->gateway->meta.name, b->gateway->meta.name) &&
+           str_eq(a->rules->meta.ns, b->rules->meta.ns); /* for short names of backends */
+}
+
+static bool was_served_alike(const struct review *x, const struct entrance *e)
+{
+    const struct moved_route *r = entrances_list_former(x->w, x->before, e->host);
+
+    for (; r; r = r->next) {
+        for (const struct entrance *b = r->before; b && world_may_search(x->w, 1); b = b->next) {
+            if (is_same_entrance(b, e) && world_may_search(x->w, 64 * LOOKUP_STEPS) &&
+                leads_no_further(b, e))
+                return true;
+        }
+    }
+    return false;
+}
+
 /* ---- one policy and one route ---- */
 
 #define BY_NAMES (BY_HOST | BY_SERVER_NAME)
@@ -471,7 +540,8 @@ static bool check_host_and_port(const struct review *x, const struct coverage *c
     if (by_names.deciding < c->needed) {
         /* A policy for only some hosts of a route does not concern a further one. */
         if (!has_followed && (has_host(w, x->route->before, e->host) ||
-                              (c->was_partial && has_host(w, x->route->after, c->first->host))))
+                              (c->was_partial && has_host(w, x->route->after, c->first->host)) ||
+                              was_served_alike(x, e)))
             return false;
         report_host(x, c, e, by_names.misses);
         return true;
@@ -970,7 +1040,7 @@ static bool has_policy_with_hosts(struct world *w)
 void site_coverage_check(struct world *w, const struct derivation *before, struct findings *f)
 {
     const size_t steps = w->steps, omitted = w->omitted_searches, unsafe = f->unsafe;
-    struct review x = {.w = w, .f = f};
+    struct review x = {.w = w, .f = f, .before = before};
     bool names_hosts;
 
     if (!has_policies(w))

@@ -241,6 +241,45 @@ TEST(any_route_keeps_its_policies_and_other_routes_are_free)
     "namespace: shop}\nspec: {http: [{" rule "}]}\n"
 #define TO_WEB "route: [{destination: {host: web}}]"
 
+#define RULES_OF(name, hosts, rules)                                                               \
+    "---\napiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: {name: " name        \
+    ", namespace: shop}\nspec: {hosts: [" hosts "], gateways: [a], http: [" rules "]}\n"
+#define TO(more, backend) "{" more "route: [{destination: {host: " backend "}}]}"
+#define BELOW(path)       "match: [{uri: {prefix: " path "}}], "
+#define PUBLIC(rules)     RULES_OF("b", "b.test", rules)
+#define MERGE(had, rules, code)                                                                    \
+    {GATEWAY("shop", "", "edge", SERVER("80", "a.test, b.test")) DENY("edge", "hosts: [a.test]")   \
+         RULES_OF("a", "a.test", TO("", "web")) PUBLIC(had),                                       \
+     RULES_OF("a", "a.test, b.test", rules), RULES_OF("a", "a.test, b.test", rules) PUBLIC(had),   \
+     code}
+
+TEST(a_public_host_may_join_a_restricted_route_that_leads_it_no_further)
+{
+    enum { AVOIDS = FIND_HOST_AVOIDS_POLICY };
+    static const struct {
+        const char *stored, *beside, *instead;
+        int code;
+    } rows[] = {
+        MERGE(TO("", "web"), TO("", "web"), 0),
+        MERGE(TO("", "web"), TO(BELOW("/a") "timeout: 1s, ", "web"), 0),
+        MERGE(TO("", "blog"),
+              TO("match: [{authority: {exact: a.test}}], ", "web") "," TO("", "blog"), 0),
+        MERGE(TO(BELOW("/a"), "api") "," TO("", "web"), TO(BELOW("/a"), "api") "," TO("", "web"),
+              0),
+        MERGE(TO("", "blog"), TO("", "web"), AVOIDS),
+        MERGE(TO("", "web"), TO(BELOW("/a"), "api") "," TO("", "web"), AVOIDS),
+        MERGE(TO(BELOW("/a"), "web"), TO("", "web"), AVOIDS),
+        MERGE(TO(BELOW("/a"), "blog") "," TO("", "web"), TO("", "web"), AVOIDS),
+        MERGE(TO("rewrite: {uri: /public/}, ", "web"), TO("", "web"), AVOIDS),
+        MERGE("{directResponse: {status: 200}}", TO("", "web"), AVOIDS),
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        CHECK_INT(refusal_of(rows[i].stored, rows[i].beside), rows[i].code);
+        CHECK_INT(refusal_for("", rows[i].stored, rows[i].instead, 1), rows[i].code);
+    }
+}
+
 TEST(a_new_route_for_a_host_keeps_the_policies_that_name_it)
 {
     enum { LEAVES = FIND_SITE_LEAVES_POLICY, AVOIDS = FIND_HOST_AVOIDS_POLICY };
