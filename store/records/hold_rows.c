@@ -28,6 +28,7 @@ struct str hold_row_encode(const struct hold_row *row, struct arena *a)
     json_int(w, "at_ms", row->at_ms);
     json_int(w, "revoked_ms", row->revoked_ms);
     json_str_if(w, "digest", row->digest);
+    json_flag(w, "witness", row->is_witness);
     if (row->changes)
         json_node(w, "changes", row->changes);
     if (row->openings)
@@ -52,6 +53,7 @@ int hold_row_decode(struct str text, struct arena *a, struct hold_row *out, stru
                              .at_ms = row_number(m, "at_ms"),
                              .revoked_ms = row_number(m, "revoked_ms"),
                              .digest = node_text(m, "digest"),
+                             .is_witness = node_is_true(m, "witness"),
                              .changes = node_get(m, STR("changes")),
                              .openings = node_get(m, STR("openings"))};
     return 0;

@@ -16,7 +16,7 @@ struct ledger_audit;
 
 enum hold_reason {
     HOLD_NONE,    /* the row is deleted */
-    HOLD_AWAITED, /* the host has not reported since a restore */
+    HOLD_AWAITED, /* the host has not reported since a restore, or since the start at `at_ms` */
     HOLD_REVOKED, /* its revision is known, but its stamp attests a revocation that is not */
     HOLD_PROVEN,  /* it has a revision that the history lacks, with a signed stamp */
     HOLD_CLAIMED, /* the same without a signature */
@@ -30,6 +30,7 @@ struct hold_row {
     int64_t revision, at_ms; /* of the host's rules */
     int64_t revoked_ms;      /* of a revocation that the server lacked at the report; 0: none */
     struct str digest;       /* of all documents of that revision; may be empty */
+    bool is_witness;         /* of a report: the host has kept running since its last session */
     /* Lists of sentences on what the server's rules would do to the host; NULL: not known. */
     const struct node *changes, *openings;
 };

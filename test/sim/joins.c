@@ -74,6 +74,7 @@ bool join_host(const struct step *s)
     process_signal(program, SIGKILL);
     process_signal(agent, SIGKILL);
     mesh_require(CONTROL, text("weft host remove %s", name));
+    recovery_note_removal();
     return true;
 }
 

@@ -60,6 +60,7 @@ void documents_check(void);
 extern const char *const restore_words[], *const rollback_words[];
 operation_fn make_backup, make_snapshot, restore_server, reset_server, change_while_behind,
     apply_missing, agree_to_older, roll_back;
+void recovery_note_removal(void);  /* of a host */
 void recovery_note_revision(void); /* before the documents of the model change */
 
 /* ---- joins.c ---- */

@@ -23,12 +23,14 @@ const char *const rollback_words[] = {"1", "2", "3", NULL};
 struct copy {
     bool exists;
     struct model documents;
-    unsigned restores, departures; /* the counts below, when it was made */
+    unsigned restores, departures, revocations; /* the counts below, when it was made */
 };
 
 static struct copy backup, snapshot;
 static struct model stored;           /* the server's documents while it is behind */
 static unsigned restores, departures; /* how often the server was restored, and went back at all */
+static unsigned revocations;          /* removals of hosts, and the agreements that give some up */
+static bool lacks_revocation;
 
 static struct {
     long number;
@@ -58,11 +60,16 @@ void recovery_note_revision(void)
     revisions[0].documents = model;
 }
 
+void recovery_note_removal(void)
+{
+    revocations++;
+}
+
 /* ---- copies ---- */
 
 static struct copy make_copy(void)
 {
-    return (struct copy){true, *server_documents(), restores, departures};
+    return (struct copy){true, *server_documents(), restores, departures, revocations};
 }
 
 bool make_backup(const struct step *s)
@@ -111,7 +118,8 @@ static void await_reports(void)
 
 static void end_hold(void)
 {
-    model.is_behind = false;
+    revocations += lacks_revocation;
+    lacks_revocation = model.is_behind = false;
     memset(model.lacks_rules, 0, sizeof(model.lacks_rules));
     memset(revisions, 0, sizeof(revisions));
 }
@@ -179,7 +187,7 @@ static void start_server(const struct copy *from, bool may_need_agreement)
     departures++;
     stored = from->documents;
     model.is_behind = true;
-    model.needs_agreement = may_need_agreement;
+    model.needs_agreement = may_need_agreement || lacks_revocation;
     judge_await_server();
     mend_host(&(struct step){.host = CONTROL});
     if (model_has_documents(&stored, &model))
@@ -192,6 +200,7 @@ bool reset_server(const struct step *s)
         return false;
     report_typed("# control is reset to its snapshot");
     host_copy_folder(hosts[CONTROL], SNAPSHOT, STATE);
+    lacks_revocation |= snapshot.revocations != revocations;
     start_server(&snapshot, snapshot.restores != restores);
     return true;
 }
@@ -212,6 +221,7 @@ bool restore_server(const struct step *s)
     if (s->choice >= RESTORE_LOST) {
         report_typed("control# rm -r " STATE "/*");
         host_copy_folder(hosts[CONTROL], "/nothing", STATE);
+        lacks_revocation |= backup.revocations != revocations;
     }
     r = mesh_run(CONTROL, text("weft restore " BACKUP "%s",
                                s->choice == RESTORE_AGREED ? " --open-access" : ""));

@@ -163,6 +163,7 @@ static void send_hello(struct link *l)
     json_uint(&w, "metricsPort",
               addr_is_loopback(&a->settings.metrics) ? 0 : a->settings.metrics.port);
     json_flag(&w, "listings", a->settings.consul_api.family || a->settings.consul_domain.n);
+    json_flag(&w, "started", !l->stamp.is_followed);
     commit_write_state(l, &w);
     json_array(&w, "subscriptions");
     for (size_t i = 0; (e = map_each(&a->subscriptions, &i));)

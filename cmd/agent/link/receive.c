@@ -188,6 +188,7 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         commit_on_welcome(l, msg);
         if (!l->up)
             break;
+        l->stamp.is_followed |= !node_is_true(msg, "diverged");
         take_withheld(l, NULL);
         reserve_request(l->agent->reserve);
         break;

@@ -18,6 +18,7 @@ struct stamp {
     uint64_t store_seq;
     struct str left; /* owned; epochs, the latest first, each followed by a comma */
     bool is_unsaved;
+    bool is_followed; /* since the start, a server that was not behind has welcomed the agent */
 };
 
 void stamp_load(struct stamp *s, struct state_dir *files);

@@ -136,11 +136,15 @@ struct str role_describe_token(const struct server_state *s, const struct serve_
 
 int role_check_lost_revocation(const struct server_state *s, int64_t created_ms, struct err *err)
 {
-    if (s->lost_revocation_ms == 0 || created_ms > s->lost_revocation_ms)
-        return 0;
-    return err_set(err, ERR_DENIED,
-                   "the server has lost revocations, so older tokens do not work until an "
-                   "administrator has repeated those on the server and run weft agree");
+    if (s->lost_revocation_ms && created_ms <= s->lost_revocation_ms)
+        return err_set(err, ERR_DENIED,
+                       "the server has lost revocations, so older tokens do not work until an "
+                       "administrator has repeated those on the server and run weft agree");
+    if (s->unverified_ms && created_ms <= s->unverified_ms)
+        return err_set(err, ERR_IO,
+                       "the server may have lost revocations, so older tokens do not work until "
+                       "its hosts connect, or an administrator runs weft agree on the server");
+    return 0;
 }
 
 int role_credential(const struct server_state *s, const struct serve_request *r, struct arena *a,

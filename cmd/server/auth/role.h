@@ -74,7 +74,7 @@ int role_limits(const struct server_state *s, const struct serve_request *r, enu
 void role_audit(const struct server_state *s, const struct serve_request *r, const char *action,
                 struct arena *a, struct ledger_audit *out);
 
-/* ERR_DENIED: a credential or join token of this age may have been revoked in a time that the
- * server has lost. */
+/* Fails if a credential or join token of this age may have been revoked in a time that the server
+ * has lost: with ERR_DENIED if a host has shown a loss, and with ERR_IO while hosts are awaited. */
 int role_check_lost_revocation(const struct server_state *s, int64_t created_ms,
                                struct err *err) MUST_USE;

@@ -58,6 +58,8 @@ bool envoy_take_stamp(void *envoy, enum xds_type type, struct str stamp)
     struct envoy_report *r = &e->report;
     const struct stamp_verdict v = hold_judge_stamp(e->server, stamp);
 
+    if (v.is_witness)
+        hold_note_witness(e->server);
     if (v.order > r->order && (v.holds || (type == XDS_STAMPED && hold_is_on(e->server)))) {
         envoy_report_done(r);
         r->stamp = str_copy(stamp);

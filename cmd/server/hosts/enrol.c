@@ -702,6 +702,12 @@ static int recover(struct server_state *s, struct serve_request *r, struct arena
     }
     *is_free = throttle_take(s->throttle, arena_printf(a, "recover %.*s", STR_ARG(h->id)), 1,
                              RECOVERIES_MINUTE, loop_now_ms(s->loop));
+    if (s->lost_revocation_ms && !has_envoy(s, h->id)) { /* it may have been removed long ago */
+        (void)err_set(err, ERR_IO,
+                      "the server has lost revocations, so it replaces no expired certificate "
+                      "until an administrator has repeated those and run weft agree");
+        goto out;
+    }
     rc = answer_host(s, r, h, &key, STR_NONE, a, err);
     if (rc == 0 && !has_envoy(s, h->id)) /* its host always renews in this way */
         log_info("host came back host=%.*s id=%.*s", STR_ARG(h->name), STR_ARG(h->id));

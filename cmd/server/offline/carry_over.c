@@ -31,8 +31,7 @@ static struct store *open_copy(const char *before, const char *copy)
     if (image && store_restore(image, copy, &err) == 0)
         s = store_open(copy, &err);
     if (!s)
-        log_warn("the former database cannot be read, so eject again the hosts that were ejected "
-                 "after the backup: %s",
+        log_info("the former database cannot be read, so only the hosts know of later changes: %s",
                  err.text);
     store_image_close(image);
     return s;

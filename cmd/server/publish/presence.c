@@ -85,12 +85,19 @@ bool presence_is_awaited(const struct presences *p, struct str host_id)
            (now_ms < m->grace_ms || now_ms - p->judge.started_ms < PRESENCE_AWAITED_MS);
 }
 
+bool presence_is_expected(const struct presences *p, struct str host_id)
+{
+    const struct presence_member *m = map_get(&p->judge.members, host_id);
+
+    return m && m->is_unseen && m->before_ms == 0 && presence_of(p, host_id) == PRESENCE_IN_USE;
+}
+
 /* The host's absence is no measure, because a single server begins to count it only later. */
 bool presence_is_reconnecting(const struct presences *p, struct str host_id)
 {
     const struct presence_member *m = map_get(&p->judge.members, host_id);
 
-    return m && m->is_unseen && m->before_ms == 0 && presence_of(p, host_id) == PRESENCE_IN_USE &&
+    return m && presence_is_expected(p, host_id) &&
            loop_now_ms(p->server->loop) - m->unseen_ms < RECONNECT_MS;
 }
 

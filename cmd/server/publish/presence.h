@@ -96,8 +96,10 @@ void presence_count(const struct presences *p, size_t counts[PRESENCE_GONE]); /*
 
 /* ---- on the writer ---- */
 
-/* True if the host has lost its server so recently that a running agent may not have tried again
- * yet. False on other servers. */
+/* True if the host had a session when it lost its server, and is still expected back. False on
+ * other servers. */
+bool presence_is_expected(const struct presences *p, struct str host_id);
+/* The same, so recently that a running agent may not have tried again yet. */
 bool presence_is_reconnecting(const struct presences *p, struct str host_id);
 /* Return the ID of the server that has the host's authoritative session, which is its oldest. Empty
  * if the host has no session, and on servers other than the writer. */

@@ -202,19 +202,28 @@ static int settle_rows(struct hold *h, struct err *err)
 static void judge(struct hold *h)
 {
     bool is_on = false, is_behind = false;
+    int64_t start_ms = 0;
+    size_t missing = 0;
 
     for (size_t i = 0; i < h->row_count; i++) {
         const bool counts = hold_counts(h, &h->rows[i]);
 
         is_on |= counts;
         is_behind |= counts && h->rows[i].reason != HOLD_AWAITED;
+        if (counts && h->rows[i].reason == HOLD_AWAITED) {
+            start_ms = MAX(start_ms, h->rows[i].at_ms);
+            missing++;
+        }
     }
+    h->server->unverified_ms = start_ms;
+    if (start_ms && h->job.is_running && hold_most_are_back(h->server, start_ms, missing))
+        hold_limit_wait(h);
     for (const struct session *x = h->server->sessions->first; x && !is_behind; x = x->next)
         is_behind = x->report.is_unstored && hold_counts(h, &x->report.row);
     set_state(h, is_on || is_behind, is_behind);
 }
 
-static int refresh(struct hold *h, struct err *err)
+int hold_refresh(struct hold *h, struct err *err)
 {
     int rc;
 
@@ -239,11 +248,10 @@ void hold_note_claim(struct hold *h, const struct hold_row *row)
         set_state(h, true, true);
 }
 
-/* Every connected host gets the stamp of every revision, so one speaks for the mesh. The others get
- * the time to show that it had been cut off. */
-void hold_note_report(struct hold *h, const struct hold_row *row)
+/* The others get the time to show that the witness had been cut off. */
+void hold_limit_wait(struct hold *h)
 {
-    if (h->await_end_ms || row->revision < (int64_t)h->start.revision)
+    if (h->await_end_ms || h->row_count == 0)
         return;
     h->await_end_ms = loop_now_ms(h->server->loop) + HOLD_RETURN_MS;
     timer_set(&h->await_timer, h->await_end_ms);
@@ -251,7 +259,7 @@ void hold_note_report(struct hold *h, const struct hold_row *row)
 
 int hold_follow_report(struct server_state *s, struct err *err)
 {
-    return hold_of(s)->is_behind ? 0 : refresh(hold_of(s), err);
+    return hold_of(s)->is_behind ? 0 : hold_refresh(hold_of(s), err);
 }
 
 void hold_note_envoy(struct server_state *s)
@@ -290,7 +298,7 @@ static void run(struct task *t, unsigned notes)
     struct err err;
 
     (void)notes; /* both timers ask for the same */
-    if (refresh(h, &err)) {
+    if (hold_refresh(h, &err)) {
         log_error("the reports of hosts cannot be followed, trying again: %s", err.text);
         timer_in(&h->timer, RETRY_MS);
     }
@@ -303,7 +311,7 @@ void hold_note_change(struct server_state *s)
     struct hold *h = hold_of(s);
     struct err ignored; /* the timer tries again, and logs it */
 
-    if (h->is_on && refresh(h, &ignored))
+    if (h->is_on && hold_refresh(h, &ignored))
         hold_refresh_soon(h);
 }
 
@@ -356,9 +364,10 @@ int hold_agree(struct server_state *s, struct ledger_audit *audit, struct err *e
         if (h->rows[i].reason == HOLD_PROVEN)
             next.until_ms = MAX(next.until_ms, h->rows[i].at_ms);
     }
+    h->start.is_verified = true;
     next.epoch = str_from(store_epoch(s->store));
     next.at_ms = next_agreement_ms(h, next.until_ms);
-    return hold_agreement_write(s->store, &next, true, audit, err) || refresh(h, err) ? -1 : 0;
+    return hold_agreement_write(s->store, &next, true, audit, err) || hold_refresh(h, err) ? -1 : 0;
 }
 
 int hold_init(struct hold *h, struct server_state *s, struct err *err)
@@ -377,7 +386,7 @@ int hold_init(struct hold *h, struct server_state *s, struct err *err)
     h->watch = store_watch_open(s->store, STR(HOLD_PREFIX), 0, on_rows, h, err);
     if (!h->watch || read_rows(h, err))
         return -1;
-    h->is_on = s->holds_rules = h->row_count > 0;
+    h->is_on = s->holds_rules = h->start.is_verified = h->row_count > 0;
     hold_refresh_soon(h);
     return 0;
 }

@@ -5,17 +5,20 @@
  * is a row, agents keep their rules and take only endpoints, and a host without rules gets none.
  * A row ends when the documents are again those of its stamp, or when an administrator agrees.
  * Stamps are signed, so after that a host cannot invent another. The row of an awaited host ends
- * when it reports, or a short time after another host has.
+ * when it reports, or a short time after a witness has. That is a host whose proxy has kept running
+ * since its last session, and so has had every stamp.
  *
  * A server cannot tell a reset to a snapshot from a restart. So after each start, a host that would
  * get other rules than it has waits until the other hosts have connected again, and so do tokens.
+ * Without a witness, the hosts that had a session and do not return are then awaited too. A power
+ * failure leaves no witness, so here it is also enough that most of them return.
  *
  * A confirmation makes no revision, so it counts as an agreement, which stamps attest too. A change
  * that awaits confirmation is not undone while the server may be behind, and it is kept if the
  * hosts have gone on with it or an administrator agrees.
  *
- * A revocation of an operator, a join token, a label or a grant makes no revision either. Stamps
- * attest the time of the last one, and only an agreement ends the hold of a server that lacks it.
+ * A revocation of an operator, a join token, a label, a grant or a host makes no revision either.
+ * Stamps attest the time of the last one, and only an agreement ends the hold if it is missing.
  * Until then the credentials and join tokens that it may have concerned do not work.
  *
  * Flow:      each server reports its sessions to the writer, and follows the rows. When the hold
@@ -68,6 +71,7 @@ struct stamp_verdict {
     int64_t order; /* greater for a later stamp; 0: this is no signed stamp */
     bool is_lost;  /* this server lacks something that it attests */
     bool holds;    /* and the mesh has not given that up */
+    bool is_witness;
 };
 
 /* That of the published revision, for this turn. It is empty during a hold. */
@@ -79,6 +83,8 @@ struct peer_call *hold_report_stamp(struct server_state *s, struct str host_id, 
                                     void *arg);
 /* After that: begin the hold now if the writer has stored a reason. */
 int hold_follow_report(struct server_state *s, struct err *err) MUST_USE;
+/* An Envoy has shown a stamp with `is_witness`. */
+void hold_note_witness(struct server_state *s);
 /* An Envoy has connected. It may have no stamp, so its host is no longer awaited. */
 void hold_note_envoy(struct server_state *s);
 /* Make the wait after the start last for at least this long. */

@@ -26,8 +26,9 @@ static bool replaces(const struct hold_row *new, const struct hold_row *old)
     return new->reason != HOLD_NONE || (old->reason != HOLD_NONE && old->revoked_ms == 0);
 }
 
-/* A host without a stamp says nothing about the mesh. */
-static int store_report(const struct server_state *s, const struct hold_row *report,
+/* A host without a stamp says nothing about the mesh. Only an agent's first report can be that of a
+ * witness, because it may have had its last session with this server. */
+static int store_report(const struct server_state *s, const struct hold_row *report, bool is_agent,
                         struct arena *a, struct err *err)
 {
     struct hold_row rows[2], old, any;
@@ -46,7 +47,9 @@ static int store_report(const struct server_state *s, const struct hold_row *rep
         NEXT_IN(rows, count) = (struct hold_row){.host = any.host};
     if (hold_rows_write(s->store, rows, count, err))
         return -1;
-    hold_note_report(&s->sessions->hold, report);
+    if (hold_is_witness(&s->sessions->hold, report) &&
+        (!is_agent || old.reason == HOLD_AWAITED || any.reason != HOLD_NONE))
+        hold_limit_wait(&s->sessions->hold);
     return 0;
 }
 
@@ -58,7 +61,7 @@ static void run_route(struct peer_request *r)
 
     arena_init(&a);
     if (hold_row_decode(arena_str(&a, r->body), &a, &report, &err) ||
-        store_report(r->owner, &report, &a, &err))
+        store_report(r->owner, &report, true, &a, &err))
         peer_refuse(r, &err);
     else
         peer_answer(r, STR("{}"));
@@ -78,7 +81,7 @@ static void run_stamp_route(struct peer_request *r)
     (void)str_cut(&stamp, ' ', &host_id); /* the body then has no signed stamp */
     rc = session_check_stamp(r->owner, stamp, &report, &err);
     report.host = host_id;
-    if (rc || store_report(r->owner, &report, &a, &err))
+    if (rc || store_report(r->owner, &report, false, &a, &err))
         peer_refuse(r, &err);
     else
         peer_answer(r, STR("{}"));
@@ -125,6 +128,8 @@ void hold_report_hello(struct session *x)
     const struct hold_row *row = &x->report.row;
     const struct str epoch = str_from(store_epoch(x->server->store));
 
+    if (hold_is_witness(h, row))
+        hold_note_witness(x->server);
     if (h->row_count == 0 && row->revoked_ms == 0 &&
         (row->reason == HOLD_NONE || hold_agreement_covers(&h->agreement, row, epoch)))
         return;

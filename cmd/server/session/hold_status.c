@@ -152,13 +152,13 @@ static struct str describe_revocations(const struct hold *h, const struct summar
 
     if (lost_ms == 0)
         return STR_NONE;
-    return arena_printf(a,
-                        "revocations of operators, join tokens, labels or grants are missing, "
-                        "made %s%.*s%sup to %.*s. Older operators and join tokens do not work "
-                        "for now: %srepeat the revocations on the server, then run weft agree",
-                        known_ms ? "since " : "",
-                        STR_ARG(known_ms ? format_time(known_ms, a) : STR("")),
-                        known_ms ? " and " : "", STR_ARG(format_time(lost_ms, a)), other_step(m));
+    return arena_printf(
+        a,
+        "revocations of operators, join tokens, labels, grants or hosts are missing, "
+        "made %s%.*s%sup to %.*s. Older operators and join tokens do not work "
+        "for now: %srepeat the revocations on the server, then run weft agree",
+        known_ms ? "since " : "", STR_ARG(known_ms ? format_time(known_ms, a) : STR("")),
+        known_ms ? " and " : "", STR_ARG(format_time(lost_ms, a)), other_step(m));
 }
 
 /* ---- the API ---- */
@@ -182,7 +182,7 @@ void hold_write_cause(const struct server_state *s, struct json_writer *w)
                  ? STR("the server is behind its hosts; apply the missing documents, or give them "
                        "up with weft agree")
                  : arena_printf(&a,
-                                "the restored server waits for a report of %.*s; start the agent "
+                                "the server waits for a report of %.*s; start the agent "
                                 "there, or go on with weft agree",
                                 STR_ARG(name_awaited(&m, &a))));
     summary_done(&m);
@@ -229,6 +229,9 @@ void hold_write(const struct server_state *s, struct json_writer *w)
                 &m);
     if (s->lost_revocation_ms)
         map_put(&m.openings, describe_revocations(&s->sessions->hold, &m, &a), &m);
+    if (s->unverified_ms)
+        map_put(&m.openings, STR("operators and join tokens that a snapshot may have brought back"),
+                &m);
     json_bool(w, "held", hold_is_on(s));
     write_set(w, "newerHosts", &m.newer);
     write_set(w, "uncomparedHosts", &m.uncompared);
@@ -298,7 +301,7 @@ static void raise_cause(struct hold *h, const struct summary *m, struct arena *a
                       STR_ARG(join(&m->newer, NAMES_SHOWN, ", ", a)));
     else if (m->awaited.count > 0 || m->awaits_any)
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
-                      "the restored server may be behind, so no host gets its rules. It waits for "
+                      "the server may be behind, so no host gets its rules. It waits for "
                       "a report of %.*s: start the agent there, or go on with weft agree",
                       STR_ARG(name_awaited(m, a)));
     else

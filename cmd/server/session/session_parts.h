@@ -129,9 +129,11 @@ struct hold_start {
     struct timer timer;
     struct list_node waiting; /* of struct hold_wait */
     uint64_t revision;        /* at the start */
+    int64_t wall_ms;          /* likewise */
     int64_t end_ms;
     int64_t reports_ms; /* until then a connected host may still report */
     bool has_writer, is_waiting, is_over;
+    bool is_verified; /* no host has to be awaited after the wait */
 };
 
 /* hold.c */
@@ -150,7 +152,7 @@ struct hold {
     struct hold_revocations revocations;
     int64_t revoked_ms;   /* the last of those */
     int64_t next_ms;      /* before which the rows are not read again */
-    int64_t await_end_ms; /* when awaited hosts are given up; 0: no host has reported */
+    int64_t await_end_ms; /* when awaited hosts are given up; 0: not yet known */
     struct hold_start start;
     struct problem *problems[4];
     bool is_on, is_behind;
@@ -358,7 +360,9 @@ bool hold_lacks_documents(const struct hold *h, const struct hold_row *row);
 bool hold_counts(const struct hold *h, const struct hold_row *row);
 /* Begin the hold if the row counts, without waiting for the writer. */
 void hold_note_claim(struct hold *h, const struct hold_row *row);
-void hold_note_report(struct hold *h, const struct hold_row *row); /* on the writer */
+/* On the writer: a report speaks for the mesh, so the awaited hosts are given up soon. */
+void hold_limit_wait(struct hold *h);
+int hold_refresh(struct hold *h, struct err *err) MUST_USE;
 bool hold_has_unread_report(const struct hold *h);
 void hold_refresh_soon(struct hold *h);
 void hold_tell_hosts(struct hold *h); /* that the hold or the start has begun or ended */
@@ -367,6 +371,10 @@ void hold_tell_hosts(struct hold *h); /* that the hold or the start has begun or
 
 void hold_start_init(struct hold *h);
 void hold_start_done(struct hold_start *t);
+/* On the writer: are more than `missing` of the hosts back that were members at `start_ms`? */
+bool hold_most_are_back(const struct server_state *s, int64_t start_ms, size_t missing);
+/* Has the host been running without a pause, and got all that the server had at its start? */
+bool hold_is_witness(const struct hold *h, const struct hold_row *report);
 /* The session gets SESSION_PUSH when this may have changed. */
 bool hold_delays_welcome(const struct session *x);
 

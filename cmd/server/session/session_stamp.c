@@ -288,13 +288,13 @@ int session_check_stamp(const struct server_state *s, struct str text, struct ho
 {
     struct stamp stamp;
 
-    *out = (struct hold_row){.revision = -1};
+    *out = (struct hold_row){.revision = -1, .is_witness = true};
     return read_stamp(s, text, &stamp) && stamp.is_signed ? check_stamp(s, &stamp, out, err) : 0;
 }
 
 struct stamp_verdict hold_judge_stamp(const struct server_state *s, struct str text)
 {
-    struct hold_row row = {0};
+    struct hold_row row = {.revision = -1, .is_witness = true};
     struct stamp_verdict v = {0};
     struct err ignored; /* the writer judges it then */
     struct stamp stamp;
@@ -304,6 +304,7 @@ struct stamp_verdict hold_judge_stamp(const struct server_state *s, struct str t
     v.order = MAX(MAX(stamp.at_ms, stamp.agreed_ms), stamp.revoked_ms) + 1;
     v.holds = check_stamp(s, &stamp, &row, &ignored) || hold_counts(&s->sessions->hold, &row);
     v.is_lost = v.holds || row.reason != HOLD_NONE;
+    v.is_witness = hold_is_witness(&s->sessions->hold, &row);
     return v;
 }
 
@@ -313,7 +314,9 @@ int session_check_history(struct session *x, const struct node *hello, struct er
     struct hold_row *row = &x->report.row;
     struct stamp stamp;
 
-    *row = (struct hold_row){.host = str_from(x->host_id), .revision = -1};
+    *row = (struct hold_row){.host = str_from(x->host_id),
+                             .revision = -1,
+                             .is_witness = !node_is_true(hello, "started")};
     if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
         return 0;
     if (read_stamp(s, node_text(hello, "stamp"), &stamp)) {

@@ -55,5 +55,6 @@ struct server_state {
     struct sessions *sessions;
     struct peers *peers;
     int64_t lost_revocation_ms; /* of the last one that hosts attest and the store lacks; 0: none */
+    int64_t unverified_ms;      /* of a start after which hosts are still awaited; 0: none */
     bool holds_rules;           /* as hold_is_on, for the parts below session/ */
 };

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import signal
 import time
 from concurrent.futures import ThreadPoolExecutor, TimeoutError
 
@@ -220,6 +221,24 @@ def test_with_etcd_a_token_waits_for_the_hosts_after_a_start_unless_another_serv
     began = time.monotonic()
     mesh.host("late").join(token, start=False)
     assert time.monotonic() - began < 10
+
+
+def test_while_the_hosts_do_not_return_no_server_of_three_takes_an_older_token(mesh):
+    servers = Servers(mesh, 3)
+    web, token = mesh.host("web").join(), mesh.token()
+    web.agent.popen.send_signal(signal.SIGSTOP)  # its session stays open
+    for server in servers:
+        server.kill()
+    web.agent.kill()
+    for server in servers:
+        server.start(ready=False)
+    servers.wait_linked()
+    for server in servers:
+        wait_until("it waits", lambda server=server: "waits for a report of web" in str(server.problems()), 60)
+    done = mesh.host("early").weft("join", token, "--name", "early")
+    assert done.returncode and "may have lost revocations" in done.stderr, done
+    assert servers.followers()[0].weft("agree").returncode == 0
+    mesh.host("late").join(token)
 
 
 def test_three_servers_hold_back_the_rules_of_a_backup_until_one_is_told_to_agree(mesh):

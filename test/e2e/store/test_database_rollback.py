@@ -184,6 +184,7 @@ def revoke(m, *words):
         ("token", "snapshot"),
         ("grant", "snapshot"),
         ("label", "restore"),
+        ("host", "restore"),
         ("label", "readable"),
         ("operator", "nothing-lost"),
     ],
@@ -201,7 +202,10 @@ def test_a_lost_revocation_holds_the_server_until_an_administrator_agrees(m, wha
         "token": ("token", "revoke", token_id),
         "grant": ("host", "revoke", "web", "spare"),
         "label": ("host", "revoke", "web", "web:tier=front"),
+        "host": ("host", "remove", "spare"),
     }[what]
+    if what == "host":
+        m.host("spare").join().agent.stop()
 
     def operator_works():
         return m["shop"].weft("get", "hosts", env={"WEFT_TOKEN": operator}).returncode == 0
@@ -227,7 +231,7 @@ def test_a_lost_revocation_holds_the_server_until_an_administrator_agrees(m, wha
     assert not operator_works() and m.host(what).weft("join", token).returncode == 6
     assert is_held(m.apply_raw(deny("other", "/other")))
     assert is_held(m.control.weft("delete", "ap", "other")), "equal documents do not end it"
-    if what != "grant":  # the agents return its revoked certificates, which repeats it
+    if what not in ("grant", "host"):  # the agents return its revoked certificates, which repeats it
         must(m.control.weft(*words))
     assert "repeat the revocations" in must(m.control.weft("agree", "--dry-run"))
     agree(m)
@@ -255,6 +259,23 @@ def test_after_a_start_no_token_works_before_the_hosts_can_have_reported(m):
         for host in agents:
             host.start_agent()
         assert [call.result().returncode for call in calls] == [6, 6]
+
+
+def test_a_server_whose_hosts_do_not_return_takes_no_older_token_until_they_do(m):
+    operator = must(m.control.weft("operator", "create", "patient", "--role", "admin")).split()[0]
+    agents = [m[name] for name in ("web", "api", "shop")]
+    m.wait_synced()
+    m.server_process.stop()
+    for host in agents:
+        host.agent.stop()
+    m.start_server()
+    wait_until("it waits", lambda: "waits for a report of" in problems(m), 60)
+    done = m["shop"].weft("get", "hosts", env={"WEFT_TOKEN": operator})
+    assert done.returncode and "may have lost revocations" in done.stderr, done
+    for host in agents:
+        host.start_agent()
+    wait_until("it goes on by itself", lambda: "behind" not in problems(m))
+    must(m["shop"].weft("get", "hosts", env={"WEFT_TOKEN": operator}))
 
 
 def test_a_dead_host_does_not_hold_up_a_restore():
@@ -390,6 +411,16 @@ def test_in_a_mesh_without_agents_an_envoy_shows_what_is_lost(api):
         envoy.wait()
         must(m.control.weft("operator", "revoke", "ann"))
         wait_until("Envoy has the revocation", lambda: stamp().split("/")[5] != "0")
+        go_back(m, "snapshot")
+        says("repeat the revocations")
+        must(m.control.weft("agree"))
+
+        envoy.wait()
+        make_copies(m)
+        envoy.wait()
+        before = stamp().split("/")[5]
+        must(m.control.weft("host", "eject", m.host("stolen").join(start=False).name))
+        wait_until("Envoy has the ejection", lambda: stamp().split("/")[5] != before)
         go_back(m, "snapshot")
         says("repeat the revocations")
         must(m.control.weft("agree"))

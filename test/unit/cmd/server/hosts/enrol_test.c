@@ -163,6 +163,9 @@ TEST(a_pending_host_gets_a_certificate_after_approval_and_by_its_own_key)
              registry_host_approve(m.state.registry, host, true, NULL, 0, &m.alice, &m.w.err));
     CHECK_INT(recover(&m, host, server_csr(&m)).status, 403);
     CHECK_INT(recover(&m, server_add_host(&m, "two", ""), csr).status, 403);
+    m.state.lost_revocation_ms = 1; /* it may be the removal of this host */
+    CHECK_INT(recover(&m, host, csr).status, 503);
+    m.state.lost_revocation_ms = 0;
     CHECK(str_ends(identity_of(&m, recover(&m, host, csr).body, csr), host));
     WORLD_OK(&m.w, ledger_eject(m.state.store, host, STR("stolen"), &m.alice, &m.w.err));
     CHECK_INT(recover(&m, host, csr).status, 403);
