@@ -116,6 +116,13 @@ static const struct {
     {"vs", SITE("{" TO("web") "}"), SITE("{" AT("/new") SPLIT(0, 100) "}, {" TO("web") "}"),
      NEITHER},
     {"vs", SITE("{" TO("web") "}"), SITE("{" AT("/db") TO("db") "}, {" TO("web") "}"), FORTH},
+    {"vs", SITE("{" TO("web") "}"), SITE("{" TO("next") "}"), NEITHER},
+    {"vs", SITE(FORBIDDEN ", {" AT("/a") TO("web") "}"),
+     SITE(FORBIDDEN ", {" AT("/a") TO("next") "}"), NEITHER},
+    {"vs", SITE("{rewrite: {uri: /public}, " TO("web") "}"), SITE("{" TO("next") "}"), BOTH},
+    {"vs", "hosts: ['*'], gateways: [edge], tcp: [{" TO("web") "}]",
+     "hosts: ['*'], gateways: [edge], tcp: [{" TO("db") "}]", BOTH},
+    {"httproute", ROUTE("{" BACKEND("web") "}"), ROUTE("{" BACKEND("next") "}"), NEITHER},
     {"vs", SITE("{" TO("web") "}"), SITE(FORBIDDEN ", {" TO("web") "}"), BACK},
     {"vs", SITE(FORBIDDEN ", {" AT("/a") TO("web") "}"),
      SITE("{" AT("/a") TO("web") "}, " FORBIDDEN), BOTH}, /* another order always counts */
