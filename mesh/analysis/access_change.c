@@ -153,9 +153,10 @@ static bool is_setting(struct str key)
 {
     /* policy_opens() judges istio.io/dry-run. */
     static const char harmless[] =
-        "weft/owner weft/suppress weft/expected weft/site-digest weft/imported-from "
-        "weft/compression weft/compression-types weft/error-content-type weft/intercept-errors "
-        "weft/calls-by-address weft/monitors galley.istio.io/analyze-suppress istio.io/dry-run";
+        "weft/owner weft/suppress weft/expected weft/site-digest weft/site-ports "
+        "weft/imported-from weft/compression weft/compression-types weft/error-content-type "
+        "weft/intercept-errors weft/calls-by-address weft/monitors "
+        "galley.istio.io/analyze-suppress istio.io/dry-run";
 
     return (str_starts(key, STR("weft/")) || str_contains(key, "istio.io/")) &&
            !str_starts(key, STR("weft/error-page-")) && !has_field(harmless, key);
