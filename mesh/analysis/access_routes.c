@@ -1,7 +1,7 @@
 /* Routes give access where they forward requests that they have refused, or had no rule for.
  *
- * At a gateway, it also counts where a rule leads and what it does to a request. A caller inside
- * the mesh could send such a request there itself. */
+ * At a gateway, it also counts where a further rule leads, and what a rule does to a request. A
+ * caller inside the mesh could send such a request there itself. */
 #include "mesh/analysis/access_parts.h"
 #include "mesh/base/bounded.h"
 #include "mesh/kinds/protection.h"
@@ -17,6 +17,7 @@ struct rule_list {
     struct rule *items;
     size_t count;
     bool has_refusal;
+    bool is_http;
     const struct rule *catch_all; /* NULL: some requests have no rule */
 };
 
@@ -117,7 +118,8 @@ static struct rule_list read_rules(const struct node *spec, const char *member, 
 {
     const struct node *rules = node_path(spec, member);
     const size_t room = rules ? rules->count : 0;
-    struct rule_list l = {.items = ARENA_ARRAY(a, room + 1, struct rule)};
+    struct rule_list l = {.items = ARENA_ARRAY(a, room + 1, struct rule),
+                          .is_http = str_has_word(STR("http rules"), str_from(member))};
 
     for (const struct node *n = node_first(spec, member); n; n = n->next) {
         struct rule *r;
@@ -138,6 +140,15 @@ static bool leads_no_further(struct access_versions *v, const struct rule *from,
 {
     return !is_at_gateway || (node_eq(from->effects, to->effects) &&
                               rule_cover_each(&v->cover, from->targets, to->targets));
+}
+
+/* Another backend for the same requests admits no visitor who was refused. */
+static bool is_same_rule(struct access_versions *v, const struct rule *from, const struct rule *to,
+                         bool is_http, bool is_at_gateway)
+{
+    return access_is_same(from->match, to->match) &&
+           ((is_http && node_eq(from->effects, to->effects)) ||
+            leads_no_further(v, from, to, is_at_gateway));
 }
 
 static size_t next_refusal(const struct rule_list *l, size_t at)
@@ -165,8 +176,7 @@ static bool rules_open(struct access_versions *v, const struct rule_list *from,
         if (!from->has_refusal && from->catch_all &&
             leads_no_further(v, from->catch_all, r, is_at_gateway))
             continue;
-        while (at < refusal && !(access_is_same(from->items[at].match, r->match) &&
-                                 leads_no_further(v, &from->items[at], r, is_at_gateway)))
+        while (at < refusal && !is_same_rule(v, &from->items[at], r, to->is_http, is_at_gateway))
             at++;
         if (at++ == refusal)
             return true;

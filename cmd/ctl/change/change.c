@@ -194,31 +194,6 @@ static int order_restored(struct order *o)
     return -1;
 }
 
-static bool is_before_last(const struct args *a, int64_t revision)
-{
-    struct err ignored; /* the rollback reports it */
-    struct call c;
-    bool is;
-
-    call_init(&c, a);
-    is = call_send(&c, "GET", STR("/v1/revisions?limit=1"), "application/json", NULL, STR_NONE,
-                   &ignored) == 0 &&
-         !(c.status == 200 &&
-           node_uint(node_first(c.root, "items"), "revision") <= (uint64_t)revision + 1);
-    return call_done(&c, is);
-}
-
-/* A server that does not check what a rollback opens refuses the parameter for it. */
-static int submit_rollback(struct order *o)
-{
-    const int code = order_submit(o);
-
-    if (o->call.status == 400 && str_contains(buf_str(&o->call.body), "openAccess"))
-        fprintf(stderr, "weft: the server is too old to tell whether this opens access; upgrade "
-                        "it, or use the weft of its release\n");
-    return code;
-}
-
 static int take_back(const struct args *a, const char *verb)
 {
     int64_t revision;
@@ -229,18 +204,15 @@ static int take_back(const struct args *a, const char *verb)
         return command_usage_error("a revision is a number; weft history lists them");
     order_init(&o, a, "POST");
     buf_printf(&o.path, "/v1/revisions/%s/%s", a->rest[0], verb);
-    if (args_has(a, "open-access"))
-        get_add_query(&o.path, "openAccess", STR("true"));
+    /* A server that does not check what this opens refuses the parameter. */
+    get_add_query(&o.path, "openAccess", args_has(a, "open-access") ? STR("true") : STR("false"));
     if (a->rest_count > 1)
         code = order_restored(&o);
     else if (args_has(a, "namespace"))
         get_add_query(&o.path, "namespace", str_from(args_text(a, "namespace", "")));
     if (code < 0)
         code = order_read_flags(&o);
-    if (code < 0 && !args_has(a, "open-access") && !args_has(a, "dry-run") &&
-        is_before_last(a, revision))
-        get_add_query(&o.path, "openAccess", STR("false"));
-    return order_done(&o, code < 0 ? submit_rollback(&o) : code);
+    return order_done(&o, code < 0 ? order_submit(&o) : code);
 }
 
 static int rollback_run(const struct args *a)

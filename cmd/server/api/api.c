@@ -290,7 +290,6 @@ const struct api_route api_routes[] = {
      .summary = "Read what a revision changed", .query = api_revision_query,
      .details = "`results` has the `diff` of each document."},
     {"POST", "/v1/revisions/{revision}/rollback", ACCESS_EDIT, api_rollback, .filters = true,
-     .check_first = api_check_rollback,
      .summary = "Restore the documents of a revision", .query = api_rollback_query, .has_findings = true,
      .details = "This makes a new revision. `namespace`, or `kind` and `name`, restore only a "
                 "part. 409 if it would undo several revisions, and one of them took access away."},

@@ -15,7 +15,6 @@ void api_put(struct api_call *c);
 void api_delete(struct api_call *c);
 void api_delete_selected(struct api_call *c);
 void api_rollback(struct api_call *c);
-int api_check_rollback(struct api_call *c, struct err *err);
 void api_revert(struct api_call *c);
 void api_confirm(struct api_call *c);
 extern const char *const api_apply_query[], *const api_put_query[], *const api_delete_query[],

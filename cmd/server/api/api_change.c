@@ -20,13 +20,11 @@
 #include "cmd/server/change/change_queue.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/explain/impact.h"
-#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/hold.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/version.h"
 #include "mesh/format/json.h"
 #include "mesh/os/offload.h"
 #include "mesh/schema/identity.h"
@@ -737,27 +735,6 @@ static void take_back(struct api_call *c, bool reverts)
 void api_rollback(struct api_call *c)
 {
     take_back(c, false);
-}
-
-/* During an upgrade, the writer may not check what a rollback opens. */
-int api_check_rollback(struct api_call *c, struct err *err)
-{
-    const struct peers *peers = c->server->peers;
-    int64_t revision;
-
-    if (api_switch(c, "dryRun") || !str_int(c->params[0], 0, INT64_MAX, &revision) ||
-        revision >= revision_current(c->server->revisions) - 1)
-        return 0;
-    for (size_t i = 0; i < peers_count(peers); i++) {
-        const struct peer_server *x = peers_at(peers, i);
-
-        if (x->is_writer && version_compare(x->version, STR("0.9.0")) < 0)
-            return err_set(err, ERR_CONFLICT,
-                           "server %.*s makes the changes, and is too old to tell whether this "
-                           "opens access; upgrade it, or run weft rollback there",
-                           STR_ARG(x->name));
-    }
-    return 0;
 }
 
 void api_revert(struct api_call *c)

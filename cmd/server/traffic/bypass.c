@@ -2,12 +2,9 @@
 
 #include <stdlib.h>
 
-#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
-#include "cmd/server/session/session.h"
 #include "cmd/server/traffic/history/parties.h"
-#include "mesh/base/version.h"
 #include "mesh/catalog/scope.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/by_address.h"
@@ -71,30 +68,13 @@ static bool is_on_host(struct str instance, struct str host)
     return host.n == 0 || name.n == 0 || str_eq(name, host);
 }
 
-static bool is_before_routing(const char *version)
-{
-    return version[0] && version_compare(str_from(version), STR(BY_ADDRESS_RELEASE)) < 0;
-}
-
-/* Of the agents at another server, only the oldest version is known. */
-static bool may_have_older_agent(const struct server_state *s, const struct registry_host *h)
-{
-    const struct session *x = session_of(s, h->id);
-    bool may = x && is_before_routing(session_version(x));
-
-    for (size_t i = 1; !x && i < peers_count(s->peers); i++)
-        may |= is_before_routing(peers_at(s->peers, i)->status.oldest_agent);
-    return may;
-}
-
 /* Do the calls of a member pass no agent that can route them? Any other member makes at most one
  * more call on each HTTP connection that it has kept. */
 static bool passes_no_router(const struct search *x, const struct history_key *k)
 {
     const struct registry_host *h = registry_host_named(x->server->registry, k->name.host);
 
-    return h && (k->plain_ms >= MAX(x->from_ms, h->created_ms + JOINING_MS) ||
-                 may_have_older_agent(x->server, h));
+    return h && k->plain_ms >= MAX(x->from_ms, h->created_ms + JOINING_MS);
 }
 
 /* Return the namespace and the labels with which a member calls. */

@@ -283,6 +283,20 @@ static size_t count_away(const struct server_state *s)
     return n;
 }
 
+/* Agents return an ejection to a server that has lost it. An Envoy can only show the loss. */
+static bool has_only_envoys(const struct server_state *s)
+{
+    const struct registry_host *h;
+    bool has = false;
+
+    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
+        if (h->state == REGISTRY_ACTIVE && presence_has_agent(s->presences, h->id))
+            return false;
+        has |= h->state == REGISTRY_ACTIVE && presence_has_envoy(s->presences, h->id);
+    }
+    return has;
+}
+
 /* After a restore, an unknown host may have joined since the backup and have valid certificates. */
 static void reply_not_removed(struct api_call *c, struct err *err)
 {
@@ -377,7 +391,8 @@ void api_eject_host(struct api_call *c)
     struct err err;
 
     role_audit(c->server, c->r, "host.eject", &c->arena, &audit);
-    if (eject(c, &audit, &id, &err)) {
+    if (eject(c, &audit, &id, &err) ||
+        (has_only_envoys(c->server) && hold_note_revocation(c->server, &err))) {
         reply_not_removed(c, &err);
         return;
     }
@@ -427,6 +442,7 @@ static void reply_host(struct api_call *c, struct str id, int rc, const struct e
 static int remove_host(struct api_call *c, struct err *err)
 {
     const struct registry_host *h = lookup_host(c);
+    const bool is_member = h && h->state == REGISTRY_ACTIVE;
     struct ledger_audit audit;
 
     role_audit(c->server, c->r, "host.remove", &c->arena, &audit);
@@ -435,7 +451,9 @@ static int remove_host(struct api_call *c, struct err *err)
         return ledger_forget_ejected_machine(c->server->store, c->params[0], &audit, err);
     }
     audit.object = describe_host(c, h->name, h->id);
-    return registry_host_delete(c->server->registry, arena_str(&c->arena, h->id), &audit, err);
+    if (registry_host_delete(c->server->registry, arena_str(&c->arena, h->id), &audit, err))
+        return -1;
+    return is_member ? hold_note_revocation(c->server, err) : 0;
 }
 
 /* Has the host been away for longer than its certificates last? */
