@@ -539,6 +539,7 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
     cluster_table_init(&p->clusters);
     limiter_table_init(&p->shared.limiters);
     policy_counts_init(&p->shared.policies);
+    routed_dials_init(&p->shared.routed_dials);
     p->shared.workers = mem_array(o->workers, sizeof(*p->shared.workers));
     if (o->need) {
         p->needs = MEM_NEW(struct need_box);
@@ -627,6 +628,7 @@ void proxy_free(struct proxy *p)
     cluster_table_done(&p->clusters);
     limiter_table_done(&p->shared.limiters);
     policy_counts_done(&p->shared.policies);
+    routed_dials_done(&p->shared.routed_dials);
     close_modules(p);
     mem_free(p->shared.workers);
     mem_free(p);
@@ -937,6 +939,11 @@ struct people *proxy_people(struct proxy *p)
 struct aliases *proxy_aliases(struct proxy *p)
 {
     return &p->shared.aliases;
+}
+
+struct routed_dials *proxy_routed_dials(struct proxy *p)
+{
+    return &p->shared.routed_dials;
 }
 
 struct policy_counts *proxy_policy_counts(struct proxy *p)

@@ -14,7 +14,7 @@
 #define OPENAPI_SOURCE(name, file)                                                                 \
     __asm__(".section .rodata\n"                                                                   \
             ".global " #name "\n" #name ":\n"                                                      \
-            ".incbin \"cmd/common/shapes.yaml\"\n"                                                    \
+            ".incbin \"cmd/common/shapes.yaml\"\n"                                                 \
             ".incbin \"" file "\"\n"                                                               \
             ".byte 0\n"                                                                            \
             ".previous\n");                                                                        \

@@ -176,11 +176,15 @@ static size_t count_calls(const struct node *preview, struct str effect)
     return count;
 }
 
+static bool resets_connections(const struct node *preview)
+{
+    return node_uint(preview, "resets") > 0 || count_calls(preview, STR("reset")) > 0;
+}
+
 /* The first ALLOW policy of a service refuses everybody whom it does not name. */
 static int check_other_callers(struct allow *x, const struct node *preview)
 {
-    const size_t refused = count_calls(preview, STR("refused")),
-                 reset = count_calls(preview, STR("reset"));
+    const size_t refused = count_calls(preview, STR("refused"));
     const bool has_others = refused > 0 || x->others->count > 0 || !x->knows_others;
 
     if (x->removes && !node_get(x->service, STR("held")))
@@ -196,10 +200,11 @@ static int check_other_callers(struct allow *x, const struct node *preview)
                  service_name_identity(x->call, n->text, node_text(x->service, "trustDomain")))));
     if (!x->knows_others)
         tell(x->user, TELL_FACT, "this credential may not see who has called it");
-    if ((!has_others && reset == 0) || x->options->forces || x->options->order.is_dry_run)
+    if ((!has_others && !resets_connections(preview)) || x->options->forces ||
+        x->options->order.is_dry_run)
         return -1;
     tell(x->user, TELL_ERROR, "nothing was changed; %s",
-         x->others->count ? "add --keep to allow these callers too, or --force to refuse them"
+         x->others->count ? allow_remedy_for_others(x)
          : has_others     ? "add --force to refuse its other callers"
                       : "restart the programs whose connections would be reset, or add --force");
     return EXIT_CONFLICT;
@@ -219,6 +224,8 @@ static int preview(struct allow *x)
     buf_add(&o->path, path);
     if (code >= 0)
         return code;
+    if (x->options->forces && resets_connections(x->call->root))
+        get_add_query(&o->path, "force", STR("true"));
     if (!x->options->order.is_dry_run)
         x->front->show_preview(o);
     return check_other_callers(x, x->call->root);
@@ -475,6 +482,8 @@ static int attempt(const struct api_user *user, const struct allow_options *opti
         code = x.removes ? plan_removal(&x) : plan_addition(&x);
     if (code < 0)
         code = x.changed->count ? apply_changes(&x) : report_no_change(&x);
+    if (code == EXIT_DONE)
+        code = allow_check_guards(&x);
     if (code == EXIT_DONE && !(options->order.is_dry_run && x.changed->count))
         code = check_effect(&x);
     if (code == EXIT_CONFLICT && (x.call->status == 409 || x.call->status == 412))

@@ -1,9 +1,10 @@
 /* Routes give access where they forward requests that they have refused, or had no rule for.
  *
- * At a gateway, it also counts where a rule leads and what it does to a request. A caller inside
- * the mesh could send such a request there itself. */
+ * At a gateway, it also counts where a further rule leads, and what a rule does to a request. A
+ * caller inside the mesh could send such a request there itself. */
 #include "mesh/analysis/access_parts.h"
 #include "mesh/base/bounded.h"
+#include "mesh/kinds/protection.h"
 
 struct rule {
     const struct node *match;   /* NULL: all requests */
@@ -16,6 +17,7 @@ struct rule_list {
     struct rule *items;
     size_t count;
     bool has_refusal;
+    bool is_http;
     const struct rule *catch_all; /* NULL: some requests have no rule */
 };
 
@@ -39,12 +41,21 @@ static bool matches_all(const struct node *match)
     return !match || n;
 }
 
-/* A fault for a part of the requests is a test, and keeps nobody out. */
-static bool aborts_all(const struct node *rule)
+static bool abort_refuses(const struct node *abort)
 {
-    const struct str percent = node_text(rule, "fault.abort.percentage.value");
+    struct percent share = {.value = (double)node_uint(abort, "percentage.value")};
 
-    return node_path(rule, "fault.abort") && (percent.n == 0 || str_eq(percent, STR("100")));
+    return protection_abort_refuses(
+        &(struct fault_abort){.http_status = (int32_t)node_uint(abort, "httpStatus"),
+                              .grpc_status = node_text(abort, "grpcStatus"),
+                              .percentage = node_path(abort, "percentage") ? &share : NULL});
+}
+
+static bool response_refuses(const struct node *response)
+{
+    struct http_direct_response r = {.status = (uint32_t)node_uint(response, "status")};
+
+    return protection_rule_refuses(&(struct http_rule){.direct_response = &r});
 }
 
 static bool is_one_path(const struct node *match)
@@ -83,7 +94,7 @@ static struct rule read_rule(const struct node *rule, bool is_at_gateway, struct
 {
     struct node *effects = node_new(a, NODE_MAP);
     const struct node *match = NULL, *targets = NULL;
-    const bool aborts = aborts_all(rule);
+    const bool aborts = abort_refuses(node_path(rule, "fault.abort"));
     bool refuses;
 
     for (const struct node *n = rule->first; n; n = n->next) {
@@ -95,7 +106,7 @@ static struct rule read_rule(const struct node *rule, bool is_at_gateway, struct
             node_set(effects, n->key, node_copy(a, n));
     }
     refuses = is_at_gateway ? !targets && !node_path(rule, "delegate")
-                            : node_uint(rule, "directResponse.status") >= 400;
+                            : response_refuses(node_path(rule, "directResponse"));
     return (struct rule){.match = matches_all(match) ? NULL : match,
                          .effects = effects,
                          .targets = access_texts(targets, a),
@@ -107,7 +118,8 @@ static struct rule_list read_rules(const struct node *spec, const char *member, 
 {
     const struct node *rules = node_path(spec, member);
     const size_t room = rules ? rules->count : 0;
-    struct rule_list l = {.items = ARENA_ARRAY(a, room + 1, struct rule)};
+    struct rule_list l = {.items = ARENA_ARRAY(a, room + 1, struct rule),
+                          .is_http = str_has_word(STR("http rules"), str_from(member))};
 
     for (const struct node *n = node_first(spec, member); n; n = n->next) {
         struct rule *r;
@@ -128,6 +140,15 @@ static bool leads_no_further(struct access_versions *v, const struct rule *from,
 {
     return !is_at_gateway || (node_eq(from->effects, to->effects) &&
                               rule_cover_each(&v->cover, from->targets, to->targets));
+}
+
+/* Another backend for the same requests admits no visitor who was refused. */
+static bool is_same_rule(struct access_versions *v, const struct rule *from, const struct rule *to,
+                         bool is_http, bool is_at_gateway)
+{
+    return access_is_same(from->match, to->match) &&
+           ((is_http && node_eq(from->effects, to->effects)) ||
+            leads_no_further(v, from, to, is_at_gateway));
 }
 
 static size_t next_refusal(const struct rule_list *l, size_t at)
@@ -155,8 +176,7 @@ static bool rules_open(struct access_versions *v, const struct rule_list *from,
         if (!from->has_refusal && from->catch_all &&
             leads_no_further(v, from->catch_all, r, is_at_gateway))
             continue;
-        while (at < refusal && !(access_is_same(from->items[at].match, r->match) &&
-                                 leads_no_further(v, &from->items[at], r, is_at_gateway)))
+        while (at < refusal && !is_same_rule(v, &from->items[at], r, to->is_http, is_at_gateway))
             at++;
         if (at++ == refusal)
             return true;

@@ -26,6 +26,7 @@ _Static_assert(KIND_COUNT < 64, "a kind is a bit");
 static const struct lasting_check checks[] = {
     {KIND_AUTHORIZATION_POLICY, policies_check, KIND_BIT(KIND_REQUEST_AUTHENTICATION), PROTECTING},
     {KIND_AUTHORIZATION_POLICY, connections_check, 0, PROTECTING},
+    {KIND_AUTHORIZATION_POLICY, connections_check_addresses, BACKENDS, PROTECTING},
     {KIND_AUTHORIZATION_POLICY, selectors_check, 0, PROTECTING},
     {KIND_AUTHORIZATION_POLICY, gateway_protections_check_password, BACKENDS, PROTECTING},
     {KIND_PEER_AUTHENTICATION, policies_check, 0, PROTECTING},

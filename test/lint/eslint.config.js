@@ -22,7 +22,7 @@ module.exports = [
   { files: ["cmd/modules/console/page/**", "systemd/site/**"], languageOptions: { sourceType: "module", globals: globals.browser } },
   // Runs in JavaScriptCore, which has no globals but those of the language.
   {
-    files: ["proxy/**"],
+    files: ["cmd/modules/extensions/wasm/**"],
     languageOptions: { sourceType: "script", ecmaVersion: 2020, globals: Object.fromEntries(shared) },
     rules: {
       "no-redeclare": ["error", { builtinGlobals: false }],

@@ -10,7 +10,7 @@ BOUND = re.compile(r"\bmax_ms = (\w+)")
 
 LONGER = {
     "cmd/modules/workload/agent/jwts.c RETRY_MAX_MS": "a new session with a server ends the pause",
-    "cmd/modules/docker/agent/container_services.c REVIEW_PAUSE_MS": "it is a periodic review, and no failure causes it",
+    "cmd/modules/docker/agent/container_services.c REVIEW_PAUSE_MS": "it is periodic, and no failure causes it",
     "cmd/agent/lookup/endpoint_names.c SAVE_AGAIN_MS": "it only writes a file",
     "cmd/agent/lookup/issuers.c RETRY_MOST_MS": "a refused token causes a try after PAUSE_MS",
     "cmd/modules/acme/server/acme_parts.h RETRY_MS": "public authorities allow only a few failed orders in an hour",

@@ -17,14 +17,12 @@
 #include "cmd/server/change/change_queue.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/explain/impact.h"
-#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/hold.h"
 #include "cmd/server/session/requests.h"
 #include "cmd/server/state/module.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/version.h"
 #include "mesh/format/json.h"
 #include "mesh/os/offload.h"
 #include "mesh/schema/identity.h"
@@ -38,13 +36,13 @@
 
 const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",     "delete",
                                        "owner",      "prune",     "takeOver", "namespace",
-                                       "watch",      "partial",   NULL};
-const char *const api_put_query[] = {CHANGE_QUERY, NULL};
+                                       "watch",      "partial",   "force",    NULL};
+const char *const api_put_query[] = {CHANGE_QUERY, "force", NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
-const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace",  "kind",
-                                          "name",       "openAccess", NULL};
-const char *const api_revert_query[] = {CHANGE_QUERY, "namespace",  "kind",
-                                        "name",       "openAccess", NULL};
+const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace", "kind", "name",
+                                          "openAccess", "force",     NULL};
+const char *const api_revert_query[] = {CHANGE_QUERY, "namespace", "kind", "name",
+                                        "openAccess", "force",     NULL};
 
 enum request_state {
     REQUEST_NEW,
@@ -156,6 +154,8 @@ static void answer_done(struct change_request *q)
         hold_write_cause(c->server, w);
     if (q->job.result.opens_access)
         json_bool(w, "opensAccess", true);
+    if (q->job.result.resets > 0)
+        json_uint(w, "resets", q->job.result.resets);
     json_array(w, "results");
     serve_header(c->r, "weft-revision", arena_printf(&c->arena, "%lld", (long long)revision));
     q->response->items = q;
@@ -253,6 +253,7 @@ static int read_query(struct api_call *c, struct change *x, struct err *err)
     x->dry_run = api_switch(c, "dryRun");
     x->deleting = api_switch(c, "delete");
     x->is_partial = api_switch(c, "partial");
+    x->is_forced = api_switch(c, "force");
     if (read_owner(c, x, err))
         return -1;
     (void)reply_query(c->r, STR("message"), &c->arena, &x->message);
@@ -739,27 +740,6 @@ static void take_back(struct api_call *c, bool reverts)
 void api_rollback(struct api_call *c)
 {
     take_back(c, false);
-}
-
-/* During an upgrade, the writer may not check what a rollback opens. */
-int api_check_rollback(struct api_call *c, struct err *err)
-{
-    const struct peers *peers = c->server->peers;
-    int64_t revision;
-
-    if (api_switch(c, "dryRun") || !str_int(c->params[0], 0, INT64_MAX, &revision) ||
-        revision >= revision_current(c->server->revisions) - 1)
-        return 0;
-    for (size_t i = 0; i < peers_count(peers); i++) {
-        const struct peer_server *x = peers_at(peers, i);
-
-        if (x->is_writer && version_compare(x->version, STR("0.9.0")) < 0)
-            return err_set(err, ERR_CONFLICT,
-                           "server %.*s makes the changes, and is too old to tell whether this "
-                           "opens access; upgrade it, or run weft rollback there",
-                           STR_ARG(x->name));
-    }
-    return 0;
 }
 
 void api_revert(struct api_call *c)

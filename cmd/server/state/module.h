@@ -19,6 +19,7 @@ struct confine_review;
 struct expiry_list;
 struct findings;
 struct impact;
+struct instance_choice;
 struct json_writer;
 struct key_row;
 struct ledger_admission;
@@ -28,7 +29,6 @@ struct object;
 struct problems;
 struct registry_host;
 struct serve_request;
-struct service;
 struct settings_type;
 
 struct server_event {
@@ -116,10 +116,10 @@ struct server_module {
                           struct json_writer *w);
     /* api_host.c, for a host whose only fault is that health checks fail. */
     bool (*may_restart)(const struct server_state *s, const struct registry_host *h);
-    /* drain_effects.c: return a sentence about the callers that would go on calling the service on
-     * the host with that name, or nothing. */
-    struct str (*warn_of_drain)(const struct server_state *s, const struct service *service,
-                                struct str host, struct arena *a);
+    /* drain_effects.c: add a sentence for each service whose callers would go on calling the
+     * chosen instances. */
+    void (*warn_of_drain)(struct server_state *s, const struct instance_choice *choice,
+                          struct arena *a, struct node *list);
 
     /* ---- documents ---- */
 

@@ -78,6 +78,7 @@ def without_sources(x):
     if isinstance(x, dict):
         return {k: without_sources(v) for k, v in x.items() if k not in sources}
     if isinstance(x, str):
+        x = re.sub(r"/envoy-\w+/admin/", "/envoy/admin/", x)  # each API has a folder of its own for sockets
         return re.sub(r"#[0-9a-f]{16}$", "", x).replace("/./", "/")
     return [without_sources(v) for v in x] if isinstance(x, list) else x
 
@@ -120,7 +121,8 @@ def test_all_apis_carry_the_same_resources(everything):
 
 def table():
     """id -> (message or enum, [(macro, name, number, form or id)]) of messages.def."""
-    types = re.findall(r'^TYPE\((\w+), "(.*?)",(.*?)\)$', (ROOT / "cmd/modules/xds/messages.def").read_text(), re.M | re.S)
+    table = (ROOT / "cmd/modules/xds/messages.def").read_text()
+    types = re.findall(r'^TYPE\((\w+), "(.*?)",(.*?)\)$', table, re.M | re.S)
     return {key: (name, re.findall(r"(\w+)\((\w+), (\d+)(?:, (\w+))?", rows)) for key, name, rows in types}
 
 

@@ -6,7 +6,7 @@
  * Servers:   the writer orders. Certificates and open challenges are rows, which every server
  *            publishes, and the authority is asked to validate when all have pushed the response. A
  *            new writer drops the open challenges and starts over, but obeys a stored Retry-After.
- * Ownership: module.c owns it. Accounts and certificates are stored by cmd/modules/acme/server/acme_rows.h.
+ * Ownership: module.c owns it. Accounts and certificates are stored by acme_rows.h.
  *            The last good certificate stays until there is another, or without its Credential
  *            until it ends. The first may be one that the gateways had before
  *            (cmd/modules/acme/server/former_certificate.h).

@@ -1,4 +1,4 @@
-/* The files of the page (cmd/modules/console/page), which the Makefile builds into the program. They are
+/* The files of the page, in page/, which the Makefile builds into the program. They are
  * texts in a read-only section, so a process that serves none has none in memory. */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* `weft deploy`. The agent takes all steps but one (cmd/modules/deploy/agent/deploys.h): the command runs
+/* `weft deploy`. The agent takes all steps but one (deploys.h): the command runs
  * here, with the caller's account, environment and terminal. */
 #pragma once
 

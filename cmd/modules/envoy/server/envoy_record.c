@@ -1,4 +1,4 @@
-/* The record of what an Envoy's filter chains grant (cmd/modules/envoy/translate/drain.c). It is stored, so
+/* The record of what an Envoy's filter chains grant (drain.c). It is stored, so
  * that a restart, or a move to another server, drains only what was taken away meanwhile. The Envoy
  * does not wait for that write. */
 #include "cmd/modules/envoy/server/envoy_parts.h"

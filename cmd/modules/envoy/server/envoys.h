@@ -1,9 +1,9 @@
 /* Hosts whose proxy is an Envoy. They join like any host. The server compiles their configuration,
  * generates their keys, and serves both by xDS.
  *
- * Flow:      HTTP/2 connections to the TLS port speak ADS (cmd/modules/xds); api_xds.c serves Envoys that
- *            poll. The first request describes the host (cmd/modules/envoy/translate/node.h). After a change,
- *            each turn of the loop reconfigures one affected Envoy (cmd/modules/envoy/translate/config.h),
+ * Flow:      HTTP/2 connections to the TLS port speak ADS; api_xds.c serves Envoys that
+ *            poll. The first request describes the host (node.h). After a change,
+ *            each turn of the loop reconfigures one affected Envoy (config.h),
  *            which gets the result in steps (cmd/modules/envoy/translate/rollout.h).
  * Agents:    a host has either an agent or an Envoy. The agent takes precedence, so starting it is
  *            enough to migrate.

@@ -1,7 +1,7 @@
 /* Lua 5.1 patterns (Lua manual, 5.4.1) with a step limit. Hostile input can make a harmless pattern
  * backtrack for hours, and the library's matcher cannot be interrupted.
  *
- * Flow:      cmd/modules/extensions/common/script.c builds string.find, match, gmatch and gsub on it.
+ * Flow:      script.c builds string.find, match, gmatch and gsub on it.
  * Threads:   any; the function is pure.
  */
 #pragma once

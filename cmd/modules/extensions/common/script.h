@@ -1,6 +1,6 @@
 /* Sandboxed Lua scripts, which can neither reach the host nor stall it.
  *
- * Flow:      cmd/modules/extensions/documents/wasm.c loads a script to validate a document. cmd/modules/extensions/proxy/lua/lua.c
+ * Flow:      wasm.c loads a script to validate a document. lua.c
  *            loads one for each worker and runs its functions as coroutines.
  * Language:  Lua 5.1 with LuaJIT's extensions, interpreted, because compiled code cannot be
  *            interrupted. The libraries are string, table, math, bit, coroutine, the clock and

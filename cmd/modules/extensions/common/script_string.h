@@ -1,4 +1,4 @@
-/* string.find, match, gmatch and gsub for scripts, by cmd/modules/extensions/common/lua_pattern.h. Only script.c uses
+/* string.find, match, gmatch and gsub for scripts, by lua_pattern.h. Only script.c uses
  * this. */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* Extensions on the way of requests: cmd/modules/extensions/proxy/extension.h. They act before a route is looked
+/* Extensions on the way of requests: extension.h. They act before a route is looked
  * for, since what they edit may choose another one. */
 #include "cmd/modules/extensions/proxy/extension.h"
 

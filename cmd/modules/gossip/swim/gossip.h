@@ -1,7 +1,7 @@
 /* A member of a gossip pool on the network: a struct swim with a clock and its sockets, UDP and TCP
  * on one port.
  *
- * Flow:      cmd/modules/gossip/agent/neighbours.c starts one and is notified of membership changes.
+ * Flow:      neighbours.c starts one and is notified of membership changes.
  *            gossip_stream.c carries the messages that go over TCP.
  * Ownership: gossip_new() returns a handle, and gossip_free() closes everything at once. Call
  *            gossip_leave() first to leave gracefully.

@@ -9,7 +9,7 @@
  *
  * Flow:      messages and the time come in; messages to send and changes go out through struct
  *            swim_io. The sockets and the clock are in gossip.c, so
- *            test/unit/cmd/modules/gossip/swim/swim_test.c can run hundreds of members in one process.
+ *            swim_test.c can run hundreds of members in one process.
  * Ownership: the caller frees a swim. It owns its members, and keeps a dead one for `forget_ms`.
  * Threads:   one.
  * Limits:    SWIM_MEMBERS_MAX; further members are ignored.

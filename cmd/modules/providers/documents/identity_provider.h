@@ -1,5 +1,5 @@
 /* weft/v1 IdentityProvider: an issuer of JSON Web Tokens by which machines join and operators log
- * in, and the rules that say what each may then do. Fields: cmd/modules/providers/documents/identity_provider.c. */
+ * in, and the rules that say what each may then do. Fields: identity_provider.c. */
 #pragma once
 
 #include "mesh/base/addr.h"

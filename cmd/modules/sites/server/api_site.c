@@ -48,7 +48,8 @@ static void add_member(struct site_spec *site, const struct node *member, struct
 }
 
 /* The dispatcher has checked the body against its table. Returns -1, or an exit code. */
-static int read_body(const struct api_user *user, const struct operation_input *in, struct arena *arena, struct site_spec *out)
+static int read_body(const struct api_user *user, const struct operation_input *in,
+                     struct arena *arena, struct site_spec *out)
 {
     size_t count = 0;
 
@@ -124,7 +125,8 @@ static const struct publish_front site_front = {.show_change = show_change,
                                                 .show_refused = show_refused,
                                                 .show_undo = show_undo};
 
-static int run_on_site(const struct api_user *user, const struct operation_input *in, publish_fn *action)
+static int run_on_site(const struct api_user *user, const struct operation_input *in,
+                       publish_fn *action)
 {
     struct site_spec site = {0};
     struct arena arena;

@@ -10,6 +10,7 @@
 #include "mesh/base/bounded.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/module.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/schema/by_address.h"
 #include "store/records/registry.h"
@@ -66,18 +67,40 @@ static const struct object *find_routing(const struct change *x, const struct se
     return NULL;
 }
 
-static void warn(const struct api_call *c, struct change *x, const struct history *h,
+/* Does the change bring a route that denies calls to `s`? A rollback may restore one. */
+static bool brings_denial(const struct api_call *c, const struct change *x, const struct service *s)
+{
+    struct map denied = {0};
+    bool does;
+
+    for (size_t i = 0; x->restore < 0 && i < x->objects.count; i++) {
+        const struct object *o = x->objects.items[i];
+
+        if (!change_deletes(x, i) && x->result->results[i] != REVISION_UNCHANGED &&
+            o->meta.kind->id == KIND_VIRTUAL_SERVICE && protection_routes_deny(o->spec))
+            add_services(publish_catalog(c->server->publish), o, x->arena, &denied);
+    }
+    does = map_get(&denied, model_service_key(x->arena, s->ns, s->name));
+    map_done(&denied);
+    return does;
+}
+
+/* Returns false if nobody calls the service by address. */
+static bool warn(const struct api_call *c, struct change *x, struct bypass *calls,
                  const struct service *s)
 {
-    const struct object *routing = find_routing(x, s);
+    const struct object *routing;
     struct service after = *s;
     struct bypass_list list;
     struct str text, peer = STR_NONE;
     size_t count = 0;
 
+    if (bypass_find(calls, s, STR_NONE).count == 0)
+        return false;
+    routing = find_routing(x, s);
     if (routing)
         after.monitors = labels_get(&routing->meta.annotations, STR(MONITORS_ANNOTATION));
-    list = bypass_find(c->server, h, &after, STR_NONE, x->arena);
+    list = bypass_find(calls, &after, STR_NONE);
     after.routes_by_address |= routing != NULL;
     for (size_t i = 0; i < list.count; i++) {
         const struct bypass_caller *one = &list.callers[i];
@@ -94,8 +117,12 @@ static void warn(const struct api_call *c, struct change *x, const struct histor
                      STR_ARG(s->name), STR_ARG(peer));
     list.count = count;
     text = bypass_describe(&after, list, x->arena);
-    if (text.n)
+    if (text.n && brings_denial(c, x, s))
+        findings_add(&x->findings, FIND_NO_EFFECT, SEVERITY_ERROR, "%.*s", STR_ARG(text))->hint =
+            STR("a route that answers 401 or 403 does not stop them; use an AuthorizationPolicy");
+    else if (text.n)
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING, "%.*s", STR_ARG(text));
+    return true;
 }
 
 /* Add each name by which a list of monitors can mean a caller. */
@@ -146,28 +173,24 @@ void bypass_warning_add(const struct api_call *c, struct change *x, const struct
     const struct history *h = traffic_history(traffic_of(c->server));
     const struct map_entry *e;
     struct map routed = {0};
+    struct bypass *calls;
     size_t count = 0;
 
-    warn_of_monitors(c, x, r);
+    if (!c->caller.reads_own) /* it would tell which names other namespaces have */
+        warn_of_monitors(c, x, r);
     for (size_t i = 0; h && i < r->count; i++) {
         if (r->results[i] != REVISION_UNCHANGED && !change_deletes(x, i))
             add_services(publish_catalog(c->server->publish), x->objects.items[i], x->arena,
                          &routed);
     }
-    for (size_t i = 0; h && routed.count > 0 && count < BYPASS_WARNINGS_MAX &&
-                       (e = map_each(&h->keys.by_text, &i));) {
-        const struct history_key *k = e->value;
-        const struct party *to = &k->name.edge.to;
-        const struct service *s;
+    if (routed.count == 0)
+        return;
+    calls = bypass_begin(c->server, h, x->arena);
+    for (size_t i = 0; count < BYPASS_WARNINGS_MAX && (e = map_each(&routed, &i));) {
+        const struct service *s = e->value;
 
-        if (!history_is_by_address(k) && k->name.edge.from.kind != PARTY_ADDRESS)
-            continue;
-        s = map_del(&routed,
-                    arena_printf(x->arena, "%.*s/%.*s", STR_ARG(to->ns), STR_ARG(to->name)));
-        if (s && read_access_allows(&c->caller, s->ns)) {
-            warn(c, x, h, s);
-            count++;
-        }
+        count += read_access_allows(&c->caller, s->ns) && warn(c, x, calls, s);
     }
+    bypass_end(calls);
     map_done(&routed);
 }

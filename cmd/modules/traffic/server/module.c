@@ -5,7 +5,9 @@
 #include "cmd/modules/traffic/server/bypass_warning.h"
 #include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/api/dispatch/peer_query.h"
+#include "cmd/server/publish/publish.h"
 #include "cmd/server/session/requests.h"
+#include "mesh/catalog/route_needs.h"
 
 extern const struct server_module traffic_server;
 
@@ -31,12 +33,33 @@ static void on_event(struct server_state *s, const struct server_event *e)
         traffic_refresh(traffic_of(s));
 }
 
-static struct str warn_of_drain(const struct server_state *s, const struct service *service,
-                                struct str host, struct arena *a)
+/* A service that only selects an instance does not count. */
+static const struct workload *find_chosen(const struct service *s,
+                                          const struct instance_choice *choice)
 {
-    const struct history *history = traffic_history(traffic_of(s));
+    for (size_t i = 0; i < s->workload_count; i++) {
+        if (instance_choice_has(choice, s->workloads[i]) && str_eq(s->workloads[i]->name, s->name))
+            return s->workloads[i];
+    }
+    return NULL;
+}
 
-    return bypass_describe(service, bypass_find(s, history, service, host, a), a);
+static void warn_of_drain(struct server_state *server, const struct instance_choice *choice,
+                          struct arena *a, struct node *list)
+{
+    const struct catalog *all = publish_catalog(server->publish);
+    struct bypass *calls = bypass_begin(server, traffic_history(traffic_of(server)), a);
+
+    for (size_t i = 0; i < all->service_count; i++) {
+        const struct service *s = all->services[i];
+        const struct workload *w = find_chosen(s, choice);
+        const struct str text =
+            w ? bypass_describe(s, bypass_find(calls, s, w->host), a) : STR_NONE;
+
+        if (text.n > 0)
+            node_append(list, node_string(a, text));
+    }
+    bypass_end(calls);
 }
 
 static int on_apply(const struct server_apply *q, void **own)

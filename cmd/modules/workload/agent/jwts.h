@@ -1,4 +1,4 @@
-/* The JWTs of this host's services (cmd/modules/workload/common/service_jwt.h), as files that are renewed in place:
+/* The JWTs of this host's services (service_jwt.h), as files that are renewed in place:
  *
  *     JWTS_FOLDER/NAMESPACE.NAME/JWT.jwt
  *

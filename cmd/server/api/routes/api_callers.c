@@ -26,7 +26,8 @@ static void show_no_change(const struct call *c, const struct node *result)
     operation_show_change(c->user, result);
 }
 
-static int change_caller(const struct api_user *user, const struct operation_input *in, bool removes)
+static int change_caller(const struct api_user *user, const struct operation_input *in,
+                         bool removes)
 {
     static const struct allow_front front = {.show_preview = show_preview,
                                              .show_change = show_order,

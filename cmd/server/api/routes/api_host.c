@@ -2,6 +2,7 @@
 #include "cmd/common/host_verdict.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/api_servers.h"
+#include "cmd/server/api/routes/bypassed_policies.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/api/routes/taken_ports.h"
 #include "cmd/server/auth/read_access.h"
@@ -215,6 +216,7 @@ static void write_host(struct api_call *c, struct json_writer *w, const struct r
             json_bool(w, "restarting", true);
             node_set(host, STR("restarting"), node_bool(&a, true));
         }
+        bypassed_policies_write(c, h, host, w);
         host_verdict_add(host, loop_wall_ms(c->server->loop), &a);
         json_node(w, "verdict", node_get(host, STR("verdict")));
     }
@@ -286,6 +288,20 @@ static size_t count_away(const struct server_state *s)
     for (size_t i = 0; (h = registry_host_each(s->registry, &i));)
         n += h->state == REGISTRY_ACTIVE && !presence_has_agent(s->presences, h->id);
     return n;
+}
+
+/* Agents return an ejection to a server that has lost it. An Envoy can only show the loss. */
+static bool has_only_envoys(const struct server_state *s)
+{
+    const struct registry_host *h;
+    bool has = false;
+
+    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
+        if (h->state == REGISTRY_ACTIVE && presence_has_agent(s->presences, h->id))
+            return false;
+        has |= h->state == REGISTRY_ACTIVE && presence_has_envoy(s->presences, h->id);
+    }
+    return has;
 }
 
 /* After a restore, an unknown host may have joined since the backup and have valid certificates. */
@@ -388,7 +404,8 @@ void api_eject_host(struct api_call *c)
     struct err err;
 
     role_audit(c->server, c->r, "host.eject", &c->arena, &audit);
-    if (eject(c, &audit, &id, &err)) {
+    if (eject(c, &audit, &id, &err) ||
+        (has_only_envoys(c->server) && hold_note_revocation(c->server, &err))) {
         reply_not_removed(c, &err);
         return;
     }
@@ -438,6 +455,7 @@ static void reply_host(struct api_call *c, struct str id, int rc, const struct e
 static int remove_host(struct api_call *c, struct err *err)
 {
     const struct registry_host *h = lookup_host(c);
+    const bool is_member = h && h->state == REGISTRY_ACTIVE;
     struct ledger_audit audit;
 
     role_audit(c->server, c->r, "host.remove", &c->arena, &audit);
@@ -446,26 +464,15 @@ static int remove_host(struct api_call *c, struct err *err)
         return ledger_forget_ejected_machine(c->server->store, c->params[0], &audit, err);
     }
     audit.object = describe_host(c, h->name, h->id);
-    return registry_host_delete(c->server->registry, arena_str(&c->arena, h->id), &audit, err);
+    if (registry_host_delete(c->server->registry, arena_str(&c->arena, h->id), &audit, err))
+        return -1;
+    return is_member ? hold_note_revocation(c->server, err) : 0;
 }
 
-/* Return a sentence if calls to this host's address are routed, which ends with its removal. */
-static struct str routed_address_warning(struct api_call *c, const struct registry_host *h)
+/* Has the host been away for longer than its certificates last? */
+static bool has_expired(const struct server_state *s, const struct registry_host *h)
 {
-    const struct catalog *all = publish_catalog(c->server->publish);
-
-    for (size_t i = 0; i < all->service_count; i++) {
-        const struct service *s = all->services[i];
-
-        for (size_t k = 0; s->routes_by_address && k < s->workload_count; k++) {
-            if (str_eq(s->workloads[k]->host_id, h->id))
-                return arena_printf(&c->arena,
-                                    "calls to %.*s are no longer routed to other instances of "
-                                    "%.*s; change the callers that dial this address",
-                                    STR_ARG(h->address), STR_ARG(s->name));
-        }
-    }
-    return STR_NONE;
+    return presence_away_ms(s->presences, h->id) > s->settings.leaf_ns / 1000000;
 }
 
 void api_remove_host(struct api_call *c)
@@ -474,16 +481,17 @@ void api_remove_host(struct api_call *c)
     const struct node *last = api_find_last_instances(c, h ? h->id : STR_NONE);
     const struct str member =
         h && h->state == REGISTRY_ACTIVE ? arena_str(&c->arena, h->name) : STR_NONE;
-    const struct str dialled = member.n > 0 ? routed_address_warning(c, h) : STR_NONE;
+    const struct str holder =
+        member.n > 0 && !has_expired(c->server, h) ? arena_str(&c->arena, h->id) : STR_NONE;
     struct err err;
 
-    if (remove_host(c, &err)) {
+    if (remove_host(c, &err) ||
+        (holder.n > 0 && check_own_tls(c, holder, "the host is removed", &err))) {
         reply_not_removed(c, &err);
         return;
     }
     json_bool(api_begin(c), "removed", true);
     api_write_unserved(c, STR_NONE, last);
-    json_str_if(&c->writer, "addressWarning", dialled);
     if (member.n > 0)
         warn_of_proxies(c, member);
     api_end(c, 200);

@@ -1,8 +1,8 @@
 #include "cmd/server/api/routes/drain_effects.h"
 
 #include "cmd/server/publish/publish.h"
-#include "mesh/document/derivation.h"
 #include "cmd/server/state/module.h"
+#include "mesh/document/derivation.h"
 
 struct route_needs drain_effects_needs(struct api_call *c, const struct instance_choice *choice)
 {
@@ -31,34 +31,10 @@ struct node *drain_effects_on_routes(struct api_call *c, const struct instance_c
     return list;
 }
 
-/* A service that only selects an instance does not count. */
-static const struct workload *find_chosen(const struct service *s,
-                                          const struct instance_choice *choice)
-{
-    for (size_t i = 0; i < s->workload_count; i++) {
-        if (instance_choice_has(choice, s->workloads[i]) && str_eq(s->workloads[i]->name, s->name))
-            return s->workloads[i];
-    }
-    return NULL;
-}
-
 struct node *drain_effects_bypassed(struct api_call *c, const struct instance_choice *choice)
 {
-    const struct catalog *all = publish_catalog(c->server->publish);
-    struct arena *a = &c->arena;
-    struct node *list = node_new(a, NODE_LIST);
+    struct node *list = node_new(&c->arena, NODE_LIST);
 
-    for (size_t i = 0; i < all->service_count; i++) {
-        const struct service *s = all->services[i];
-        const struct workload *w = find_chosen(s, choice);
-
-        for (const struct server_module *const *m = server_modules; w && *m; m++) {
-            const struct str text =
-                (*m)->warn_of_drain ? (*m)->warn_of_drain(c->server, s, w->host, a) : STR_NONE;
-
-            if (text.n > 0)
-                node_append(list, node_string(a, text));
-        }
-    }
+    SERVER_MODULES_CALL(warn_of_drain, c->server, choice, &c->arena, list);
     return list;
 }

@@ -1,7 +1,7 @@
 /* Scripts of TrafficExtensions on the way of requests, with the functions that Envoy's Lua filter
  * gives them.
  *
- * Flow:      each worker has a script of its own for each extension (cmd/modules/extensions/common/script.h): globals
+ * Flow:      each worker has a script of its own for each extension (script.h): globals
  *            last from request to request, and no two workers share them. envoy_on_request and
  *            envoy_on_response run as coroutines, which leave when they wait for a body or a call
  *            (cmd/modules/extensions/proxy/extension.h).
