@@ -88,16 +88,16 @@ TABLES = {
         Line("CPU time of a request over TCP", "tcp", "cpu_us"),
         Line("Time added to a single call", "call", "added_p50_us"),
         Line("New HTTP connections (more is better)", "http-new", "per_s"),
-        Line("Memory with 5,000 HTTP connections", "memory-http", "rss_MB"),
+        Line("Memory with 5,000 HTTP connections", "memory-http", "pss_MB"),
     ],
     "cpu": [Line(title, row, "cpu_us") for row, title in LOADS.items()],
     "machine": [Line(title, row, "machine_us") for row, title in LOADS.items()],
     "rate": [Line(title, row, "per_s") for row, title in LOADS.items() if row != "call"],
     "latency": [Line("Median", "call", "added_p50_us"), Line("99th percentile", "call", "added_p99_us")],
     "memory": [
-        Line("Idle", "memory-idle", "rss_MB"),
-        Line("5,000 idle HTTP connections", "memory-http", "rss_MB"),
-        Line("5,000 idle TCP connections", "memory-tcp", "rss_MB"),
+        Line("Idle", "memory-idle", "pss_MB"),
+        Line("5,000 idle HTTP connections", "memory-http", "pss_MB"),
+        Line("5,000 idle TCP connections", "memory-tcp", "pss_MB"),
     ],
 }
 

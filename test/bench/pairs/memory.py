@@ -1,6 +1,9 @@
 """The memory of a pair: idle, and with connections that have each made one call."""
 
+import array
 import contextlib
+import mmap
+import os
 import pathlib
 import re
 import socket
@@ -15,7 +18,8 @@ from .results import Result, compare
 
 CONNECTIONS = 5000
 AT_ONCE = 16  # a larger burst would leave buffers behind
-FIELDS = {"rss_MB": "Rss", "anon_MB": "Anonymous"}
+MEASURES = "pss_MB", "anon_MB"
+PAGE_BYTES, IS_PRESENT, FRAME = mmap.PAGESIZE, 1 << 63, (1 << 55) - 1  # see pagemap in proc(5)
 LEFT_OUT = "copy", "ztunnel-tuned", "haproxy-tuned", "haproxy-headers", "haproxy-firewall", "relay", "floor", "direct"
 TCP_ESTABLISHED = b"\1"
 
@@ -25,11 +29,29 @@ def family(pid: int) -> list[int]:
     return [pid, *(member for file in files for child in file.read_text().split() for member in family(int(child)))]
 
 
+def frames(pid: int) -> set[int]:
+    """The pages of physical memory that a process has mapped."""
+    smaps = pathlib.Path(f"/proc/{pid}/smaps").read_text()
+    found: set[int] = set()
+    with open(f"/proc/{pid}/pagemap", "rb") as pagemap:
+        for start, end, resident in re.findall(r"^(\w+)-(\w+) .*?^Rss: +(\d+)", smaps, re.M | re.S):
+            first, last = int(start, 16) // PAGE_BYTES, int(end, 16) // PAGE_BYTES
+            if int(resident):
+                entries = array.array("Q", os.pread(pagemap.fileno(), 8 * (last - first), 8 * first))
+                found |= {entry & FRAME for entry in entries if entry & IS_PRESENT}
+    return found
+
+
 def megabytes(pair: Pair) -> dict[str, float]:
-    """Of both proxies and their helper processes, without the kernel's sockets."""
-    pids = [pid for process in pair.proxies for pid in family(process.pid)]
-    text = "".join(pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in pids)
-    return {name: sum(map(int, re.findall(rf"^{field}: +(\d+)", text, re.M))) / 1024 for name, field in FIELDS.items()}
+    """Of both proxies and their helper processes, without the kernel's sockets.
+
+    Each proxy counts each of its pages once, which is its PSS on a machine of its own. The kernel's
+    figure here would divide a program's pages among both proxies and weft's server."""
+    families = [family(process.pid) for process in pair.proxies]
+    pages = sum(len({frame for pid in pids for frame in frames(pid)}) for pids in families)
+    text = "".join(pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text() for pids in families for pid in pids)
+    anonymous = sum(map(int, re.findall(r"^Pss_Anon: +(\d+)", text, re.M)))
+    return {"pss_MB": pages * PAGE_BYTES / 2**20, "anon_MB": anonymous / 1024}
 
 
 def with_connections(pair: Pair, protocol: str) -> dict[str, float]:
@@ -65,6 +87,6 @@ def measure(contenders: Contenders, errors: list[str]) -> dict[str, Result]:
                     errors.append(f"memory-{protocol}, {name}: {error}")
     results: dict[str, Result] = {}
     for row, sizes in found.items():
-        measures = {kind: compare({name: [size[kind]] for name, size in sizes.items()}) for kind in FIELDS}
+        measures = {kind: compare({name: [size[kind]] for name, size in sizes.items()}) for kind in MEASURES}
         results[f"memory-{row}"] = {"unit": "pair", "rounds": 1, "measures": measures, "chosen": {}}
     return results
