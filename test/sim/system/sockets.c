@@ -328,6 +328,7 @@ static int read_tcp_info(const struct socket *s, void *out, socklen_t *size)
         .tcpi_min_rtt = 100,
         .tcpi_snd_wnd = 65535,
         .tcpi_unacked = s->output.n > 0,
+        .tcpi_notsent_bytes = (uint32_t)s->output.n,
         .tcpi_last_data_sent = (uint32_t)((now_us - s->sent_us) / 1000),
         .tcpi_last_data_recv = (uint32_t)((now_us - s->received_us) / 1000),
         .tcpi_last_ack_recv = (uint32_t)((now_us - s->heard_us) / 1000),
