@@ -15,9 +15,12 @@ from collections.abc import Iterator
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 TOP_FOLDERS = ("mesh", "store", "pki", "proxy", "cmd")
-# The pages with a map, and the top folders that it shows.
-MAPS = {"docs/development/architecture.md": TOP_FOLDERS, "cmd/README.md": ("cmd",)}
-MAP_HEAD = "| Folder | Purpose |\n|---|---|\n"
+# The pages with a map: the title of its first column, and the pattern of its folders, whose group is shown.
+MAPS = {
+    "docs/development/architecture.md": ("Module", r"cmd/modules/(\w+)"),
+    "docs/development/folders.md": ("Folder", r"(.*)"),
+    "cmd/README.md": ("Folder", r"(cmd.*)"),
+}
 INCLUDE = re.compile(r'\s*#\s*include\s*["<]([^">]*)[">]')
 CALL = re.compile(r"(?<![\w.>])([a-z_]\w*)\(")
 MODULE = re.compile(r"cmd/modules/(\w+)/(?:(agent|server|cli)/)?")
@@ -143,10 +146,12 @@ def check(layers: Layers, root: pathlib.Path) -> list[str]:
 
 
 def with_current_map(layers: Layers, page: str) -> str:
-    folders = sorted(layers.purposes)
-    rows = [f"| `{f}` | {layers.purposes[f]} |\n" for top in MAPS[page] for f in folders if f.split("/")[0] == top]
-    before, after = re.split(re.escape(MAP_HEAD) + r"(?:\|.*\n)*", (ROOT / page).read_text())
-    return before + MAP_HEAD + "".join(rows) + after
+    title, pattern = MAPS[page]
+    head = f"| {title} | Purpose |\n|---|---|\n"
+    folders = sorted(layers.purposes, key=lambda folder: (TOP_FOLDERS.index(folder.split("/")[0]), folder))
+    rows = [f"| `{found[1]}` | {layers.purposes[f]} |\n" for f in folders if (found := re.fullmatch(pattern, f))]
+    before, after = re.split(re.escape(head) + r"(?:\|.*\n)*", (ROOT / page).read_text())
+    return before + head + "".join(rows) + after
 
 
 def main() -> int:

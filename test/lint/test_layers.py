@@ -41,6 +41,12 @@ def errors(root, file, line):
         ("cmd/server/api/api.c", '"cmd/agent/agent.h"'),
         ("cmd/ctl/access/ca.c", '"cmd/server/offline/passphrase.h"'),
         ("cmd/host/join.c", '"cmd/ctl/files.h"'),
+        ("cmd/server/server.c", '"cmd/modules/acme/server/acme.h"'),
+        ("mesh/kinds/kinds.c", '"cmd/modules/gateway_api/kinds/gateway_api.h"'),
+        ("cmd/modules/gossip/server/zones.c", '"cmd/modules/acme/server/acme.h"'),
+        ("cmd/modules/gossip/server/zones.c", '"cmd/modules/gossip/cli/gossip.h"'),
+        ("cmd/modules/gossip/server/zones.c", '"cmd/cli/cli.h"'),
+        ("cmd/modules/unlisted/server/new.c", '"mesh/base/str.h"'),
         ("store/records/row.c", "<sqlite3.h>"),
         ("proxy/http/route.c", "<mbedtls/ssl.h>"),
     ],
@@ -53,6 +59,21 @@ def test_a_forbidden_include_is_reported_with_its_line(tmp_path, file, header):
 @pytest.mark.parametrize("header", ['"store/store.h"', '"store/sqlite/migrate.h"', "<sqlite3.h>", "<stdio.h>"])
 def test_an_allowed_include_passes(tmp_path, header):
     assert errors(tmp_path, "store/sqlite/sqlite.c", f"#include {header}") == []
+
+
+@pytest.mark.parametrize(
+    "definition,declaration",
+    [
+        ("int acme_order(int n)\n{\n}", "int acme_order(int n);"),
+        ("void acme_order(struct api_call *c)\n{\n}", "api_handler api_list, acme_order;"),
+        ("const struct command acme_order[] = {0};", "extern const struct command acme_order[];"),
+    ],
+)
+def test_the_core_may_not_declare_a_symbol_of_a_module(tmp_path, definition, declaration):
+    assert errors(tmp_path, "cmd/modules/acme/server/acme.c", definition) == []
+    assert errors(tmp_path, "cmd/server/parts.h", declaration) == [
+        "cmd/server/parts.h: declares acme_order of the module acme"
+    ]
 
 
 @pytest.mark.parametrize("table", ["a: b\nb: a\n", "a:\nb: a\na: b\n", "@g: a\na: @g\n"])
