@@ -199,7 +199,7 @@ class Figures:
         peers = dict.fromkeys(re.findall(r"^(?:Envoy|HAProxy) [\d.]+", "\n".join(run["checked"]), re.M))
         rounds = min(run["rows"][row]["rounds"] for row in LOADS)
         return (
-            f"All figures on this page are from one run of {self.version()}.\n"
+            f"All timings on this page are from one run of {self.version()}.\n"
             f"The peers were {', '.join(peers)}, and a load of `joined` had at least {rounds} rounds.\n"
             f"The machine had {run['cores']} cores of this processor: {run['processor']}.\n{self.caveats()}"
         )
