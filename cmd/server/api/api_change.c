@@ -112,7 +112,7 @@ static void write_result(struct api_slices *l, size_t i)
     json_cstr(w, "result", revision_result_name(r->results[i]));
     if (q->wants_diff && !str_eq(r->former[i], r->changes[i].object))
         api_write_diff(&l->call, r->former[i], r->changes[i].object);
-    if (r->admitted[i]) {
+    if (r->admitted && r->admitted[i]) {
         json_array(w, "admits");
         for (const struct node *n = r->admitted[i]->first; n; n = n->next) {
             if (read_access_allows(&l->call.caller, n->text))
