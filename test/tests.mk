@@ -29,8 +29,10 @@
 # ---- building the tests ----
 
 TESTLIB := $(B)/libweft-test.a
-# The programs of these sources, except those that MODULES=none cannot run.
-programs_of = $(patsubst test/%.c,$(B)/test/%,$(if $(MODULES),$(shell grep -LE '"cmd/modules/|Needs the module' $1),$1))
+# MODULES=none leaves out a test that includes a module's header, also by a fixture, or that says "Needs the module".
+OF_MODULES := $(if $(MODULES),"cmd/modules/ $(notdir $(shell grep -rl --include='*.h' '"cmd/modules/' test)))
+programs_of = $(patsubst test/%.c,$(B)/test/%,$(if $(MODULES),$(shell \
+    grep -LF -e 'Needs the module' -e '_modules[] =' $(OF_MODULES:%=-e '%') $1),$1))
 TESTS   := $(call programs_of,$(call sources,test/unit,*_test.c))
 STORIES := $(call programs_of,$(wildcard test/world/*_test.c))
 SOAKS   := $(patsubst test/%.c,$(B)/test/%,$(wildcard test/soak/*_test.c))
