@@ -266,14 +266,11 @@ int call_and_print(const struct args *a, const char *method, struct str path, st
                    void (*print)(const struct node *response))
 {
     struct call c;
-    bool is_json;
     int code;
 
-    if (!args_wants_json(a, &is_json))
-        return EXIT_USAGE;
     call_init(&c, a);
     code = call_ask(&c, method, path, "application/json", "application/json", body);
-    if (code < 0 && is_json)
+    if (code < 0 && output_is_json(a))
         screen_print_json(buf_str(&c.body));
     else if (code < 0)
         print(c.root);

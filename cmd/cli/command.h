@@ -5,8 +5,7 @@
  */
 #pragma once
 
-#include "cmd/common/api_user.h"
-#include "cmd/common/exit_code.h"
+#include "cmd/common/tell.h"
 #include "mesh/base/base.h"
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
@@ -27,7 +26,7 @@ struct flag {
      "For root: the service's account, which will own the files (default: weft, if that "          \
      "account exists and the folder is the default one)."}
 
-/* For output.h and args_wants_json(). */
+/* For output.h. args_check() refuses other values. */
 #define JSON_FLAG {"output", 'o', FLAG_TEXT, "text|json", "Output format (default text)."}
 
 /* Limit (Documents): Flags of a command, and likewise its arguments. If exceeded: Exit code 2. */
@@ -76,7 +75,7 @@ bool args_has(const struct args *a, const char *name);
 const char *args_text(const struct args *a, const char *name, const char *otherwise);
 const char *args_nth(const struct args *a, const char *name,
                      size_t n); /* repeated; NULL past the end */
-/* Read JSON_FLAG. Returns false, after printing an error, if it has another value. */
+/* For a flag --output with more forms than JSON_FLAG. Prints an error for those, and returns false. */
 bool args_wants_json(const struct args *a, bool *is_json);
 
 /* Print "weft: error text" and return the exit code that fits its kind. */

@@ -2,8 +2,7 @@
 #pragma once
 
 #include "cmd/cli/command.h"
-#include "cmd/common/drain_reason.h"
-#include "mesh/format/node.h"
+#include "cmd/common/drain_warning.h"
 
 /* clang-format off */
 #define DRAIN_FLAGS \

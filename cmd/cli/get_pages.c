@@ -57,8 +57,7 @@ int get_pages(struct call *c, struct str path, size_t limit)
         if (next.n)
             get_add_query(&target, "continue", next);
         buf_clear(&c->body);
-        code =
-            call_ask(c, "GET", buf_str(&target), "application/json", "application/json", STR_NONE);
+        code = call_ask_json(c, "GET", buf_str(&target));
         buf_done(&target);
         if (code >= 0)
             return code;

@@ -48,8 +48,8 @@ struct other_proxy {
     /* If it does and no agent answers, weft status calls this for its page and its exit code. A
      * proxy that is starting gets `wait_ms` to serve. */
     int (*status)(const struct args *a, bool is_json, int64_t wait_ms);
-    void (*doctor)(
-        struct doctor *d); /* and weft doctor calls this in place of the agent's checks */
+    /* weft doctor then calls this in place of the agent's checks. */
+    void (*doctor)(struct doctor *d);
 };
 
 struct cli_module {

@@ -13,6 +13,7 @@ void call_init_for(struct call *c, const struct api_user *user)
 {
     *c = (struct call){.user = user, .timeout_ms = CALL_MS};
     buf_init(&c->body, LIMIT_APPLY_BYTES * 2u);
+    buf_init(&c->request, LIMIT_APPLY_BYTES);
     arena_init(&c->arena);
     if (user->prepare)
         user->prepare(c);
@@ -21,6 +22,7 @@ void call_init_for(struct call *c, const struct api_user *user)
 int call_done(struct call *c, int code)
 {
     buf_done(&c->body);
+    buf_done(&c->request);
     arena_done(&c->arena);
     return code;
 }
@@ -102,6 +104,41 @@ int call_ask(struct call *c, const char *method, struct str path, const char *ac
     return c->status >= 300 ? call_refused(c) : -1;
 }
 
+struct json_writer *call_object(struct call *c)
+{
+    c->writer = json_writer(&c->request);
+    json_object(&c->writer, NULL);
+    return &c->writer;
+}
+
+int call_send_json(struct call *c, const char *method, struct str path, struct err *err)
+{
+    int rc;
+
+    if (c->writer.depth > 0)
+        json_end(&c->writer);
+    rc = call_send(c, method, path, "application/json", "application/json", buf_str(&c->request),
+                   err);
+    buf_clear(&c->request);
+    return rc;
+}
+
+int call_ask_json(struct call *c, const char *method, struct str path)
+{
+    struct err err;
+
+    if (call_send_json(c, method, path, &err))
+        return tell_failure(c->user, &err);
+    return c->status >= 300 ? call_refused(c) : -1;
+}
+
+const struct node *call_try_json(struct call *c, const char *method, struct str path)
+{
+    struct err ignored;
+
+    return call_send_json(c, method, path, &ignored) == 0 && c->status == 200 ? c->root : NULL;
+}
+
 void call_escape(struct buf *out, struct str s)
 {
     for (size_t i = 0; i < s.n; i++) {
@@ -113,6 +150,17 @@ void call_escape(struct buf *out, struct str s)
         else
             buf_printf(out, "%%%02X", b);
     }
+}
+
+const char *call_escaped(struct arena *a, struct str s)
+{
+    struct buf b;
+
+    buf_init(&b, SIZE_MAX);
+    call_escape(&b, s);
+    s = arena_str(a, buf_str(&b));
+    buf_done(&b);
+    return str_cstr(s);
 }
 
 void get_add_query(struct buf *path, const char *name, struct str value)

@@ -5,10 +5,9 @@
  */
 #pragma once
 
-#include "cmd/common/api_user.h"
-#include "cmd/common/exit_code.h"
+#include "cmd/common/tell.h"
 #include "mesh/base/arena.h"
-#include "mesh/base/buf.h"
+#include "mesh/format/json_writer.h"
 #include "mesh/format/node.h"
 
 #define GET_PATH_BYTES (16u << 10)
@@ -23,7 +22,9 @@ struct call {
     unsigned status;
     struct buf body;
     struct arena arena;
-    struct node *root; /* NULL if the response is not JSON */
+    struct node *root;  /* NULL if the response is not JSON */
+    struct buf request; /* the body that `writer` has begun */
+    struct json_writer writer;
 
     /* Only the call of a command has these (cmd/cli/call.h). */
     const struct args *args;
@@ -47,5 +48,13 @@ int call_ask(struct call *c, const char *method, struct str path, const char *ac
 int call_refused(const struct call *c);          /* tell the error response; returns an exit code */
 enum err_cause call_cause(const struct call *c); /* of a refusal */
 
+/* Begin a JSON object. The next of the three functions below ends it, and sends it as the body. */
+struct json_writer *call_object(struct call *c);
+int call_send_json(struct call *c, const char *method, struct str path, struct err *err);
+int call_ask_json(struct call *c, const char *method, struct str path);
+/* Returns the response if its status is 200. Otherwise returns NULL, and tells nothing. */
+const struct node *call_try_json(struct call *c, const char *method, struct str path);
+
 void call_escape(struct buf *out, struct str s); /* percent-encode a segment or a query value */
+const char *call_escaped(struct arena *a, struct str s);
 void get_add_query(struct buf *path, const char *name, struct str value);

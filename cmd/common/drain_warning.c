@@ -1,5 +1,7 @@
 #include "cmd/common/drain_warning.h"
 
+#include "mesh/base/printable.h"
+
 static bool is_on_host(const struct node *instance, struct str host)
 {
     return str_eq(node_text(instance, "host"), host) || str_eq(node_text(instance, "hostId"), host);
@@ -49,4 +51,16 @@ struct str drain_warning(const struct drain_target *t, const struct node *item, 
     return arena_printf(
         a, "no other host serves %.*s, so calls to it fail until weft host undrain %.*s",
         STR_ARG(name_of(item, a)), STR_ARG(t->host));
+}
+
+int drain_check_reason(struct str reason, struct err *err)
+{
+    struct str rest = reason;
+
+    while (rest.n > 0 && printable_size(rest) > 0)
+        rest = str_sub(rest, printable_size(rest), rest.n);
+    if (rest.n > 0 || reason.n > DRAIN_REASON_BYTES)
+        return err_set(err, ERR_INVALID, "the reason must be one line of up to %u bytes",
+                       DRAIN_REASON_BYTES);
+    return 0;
 }

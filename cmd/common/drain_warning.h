@@ -1,5 +1,5 @@
-/* What a drain leaves without an instance, and the warning about that. The commands, the server's
- * API and the agent's API all use these functions.
+/* The reason of a drain, what the drain leaves without an instance, and the warning about that. The
+ * commands, the server's API and the agent's API all use these functions.
  *
  * Ownership: results live in the arena, or point into the item.
  * Threads:   pure, any.
@@ -7,6 +7,11 @@
 #pragma once
 
 #include "mesh/format/node.h"
+
+/* Limit (Hosts): Length of the reason of a drain. If exceeded: The drain is refused. */
+#define DRAIN_REASON_BYTES 400u
+
+int drain_check_reason(struct str reason, struct err *err) MUST_USE;
 
 struct drain_target {
     struct str host;    /* its name or ID */

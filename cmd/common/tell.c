@@ -40,11 +40,6 @@ int tell_failure(const struct api_user *user, const struct err *err)
     return tell_error(user, command_exit_code(err), "%s", err->text);
 }
 
-void tell_retry(const struct api_user *user)
-{
-    user->retry(user);
-}
-
 void tell_progress(const struct api_user *user, struct str line)
 {
     if (user->progress)

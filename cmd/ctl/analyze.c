@@ -4,25 +4,16 @@
 #include <string.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/output.h"
 #include "mesh/format/finding_codes.h"
-
-#define PATH_BYTES (16u << 10)
 
 int analyze_read_options(const struct args *a, const char *fail_on, struct arena *arena,
                          struct analyze_options *out)
 {
-    const char *output = args_text(a, "output", "text"), *code;
+    const char *code;
     struct str ignored = STR(""), unknown;
 
     fail_on = args_text(a, "fail-on", fail_on);
-    if (strcmp(output, "text") != 0 && strcmp(output, "json") != 0) {
-        fprintf(stderr, "weft: --output %s: write text or json\n", output);
-        return -1;
-    }
-    if (strcmp(fail_on, "warning") != 0 && strcmp(fail_on, "error") != 0) {
-        fprintf(stderr, "weft: --fail-on %s: write warning or error\n", fail_on);
-        return -1;
-    }
     for (size_t i = 0; (code = args_nth(a, "ignore", i)); i++)
         ignored = arena_printf(arena, "%.*s%s%s", STR_ARG(ignored), i ? "," : "", code);
     if (finding_code_find_unknown(ignored, &unknown)) {
@@ -31,7 +22,7 @@ int analyze_read_options(const struct args *a, const char *fail_on, struct arena
         return -1;
     }
     *out = (struct analyze_options){.ignored = ignored,
-                                    .is_json = strcmp(output, "json") == 0,
+                                    .is_json = output_is_json(a),
                                     .fails_on_warning = strcmp(fail_on, "warning") == 0};
     return 0;
 }
@@ -77,20 +68,17 @@ static int report(const struct call *c, const struct analyze_options *o)
 static int analyze_run(const struct args *a)
 {
     struct analyze_options o;
-    struct buf path;
     struct call c;
     int code;
 
     call_init(&c, a);
     if (analyze_read_options(a, "warning", &c.arena, &o))
         return call_done(&c, EXIT_USAGE);
-    buf_init(&path, PATH_BYTES);
-    buf_adds(&path, "/v1/analysis?namespace=");
-    call_escape(&path, str_from(args_text(a, "namespace", "")));
-    buf_adds(&path, "&ignore=");
-    call_escape(&path, o.ignored);
-    code = call_ask(&c, "GET", buf_str(&path), "application/json", "application/json", STR_NONE);
-    buf_done(&path);
+    code =
+        call_ask_json(&c, "GET",
+                      arena_printf(&c.arena, "/v1/analysis?namespace=%s&ignore=%s",
+                                   call_escaped(&c.arena, str_from(args_text(a, "namespace", ""))),
+                                   call_escaped(&c.arena, o.ignored)));
     return call_done(&c, code < 0 ? report(&c, &o) : code);
 }
 

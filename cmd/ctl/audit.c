@@ -2,7 +2,6 @@
 
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
-#include "cmd/ctl/get.h"
 #include "cmd/ctl/time_flag.h"
 #include "mesh/base/text.h"
 
@@ -69,7 +68,7 @@ int audit_verify(const struct args *a)
         !args_wants_json(a, &is_json))
         return EXIT_USAGE;
     call_init(&c, a);
-    code = call_ask(&c, "GET", STR("/v1/audit/chain"), "application/json", NULL, STR_NONE);
+    code = call_ask_json(&c, "GET", STR("/v1/audit/chain"));
     if (code >= 0)
         return call_done(&c, code);
     if (!output_response(a, &c.body))

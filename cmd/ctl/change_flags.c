@@ -19,8 +19,6 @@ int change_read_timeout(const struct args *a, int64_t *ms)
 
 int change_read_flags(const struct args *a, struct order_options *out)
 {
-    bool is_json;
-
     *out = (struct order_options){.is_dry_run = args_has(a, "dry-run"),
                                   .prunes = args_has(a, "prune"),
                                   .takes_over = args_has(a, "take-over"),
@@ -29,8 +27,6 @@ int change_read_flags(const struct args *a, struct order_options *out)
                                   .confirm = args_text(a, "confirm", NULL),
                                   .owner = args_text(a, "owner", NULL),
                                   .wait_ms = args_has(a, "wait") ? WAIT_MS : 0};
-    if (!args_wants_json(a, &is_json))
-        return EXIT_USAGE;
     if (args_has(a, "timeout") && !args_has(a, "wait"))
         return tell_error(&a->user, EXIT_USAGE, "--timeout needs --wait");
     return change_read_timeout(a, &out->wait_ms);

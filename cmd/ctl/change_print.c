@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 
-#include "cmd/cli/get_pages.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/secure.h"

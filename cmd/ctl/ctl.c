@@ -54,8 +54,7 @@ static bool has_empty_restriction(const struct args *a)
 static int token_create(const struct args *a)
 {
     struct call c;
-    struct buf body;
-    struct json_writer w = json_writer(&body);
+    struct json_writer *w;
     int code;
 
     if (has_empty_restriction(a))
@@ -66,20 +65,17 @@ static int token_create(const struct args *a)
         return EXIT_USAGE;
     }
     call_init(&c, a);
-    buf_init(&body, 8192);
-    json_object(&w, NULL);
-    json_cstr(&w, "uses", args_text(a, "uses", "1"));
-    json_cstr(&w, "ttl", args_text(a, "ttl", "1h"));
-    json_str_if(&w, "services", token_services(a, &c.arena));
-    json_str_if(&w, "from", str_from(args_text(a, "from", "")));
-    json_str_if(&w, "labels", str_from(args_text(a, "label", "")));
+    w = call_object(&c);
+    json_cstr(w, "uses", args_text(a, "uses", "1"));
+    json_cstr(w, "ttl", args_text(a, "ttl", "1h"));
+    json_str_if(w, "services", token_services(a, &c.arena));
+    json_str_if(w, "from", str_from(args_text(a, "from", "")));
+    json_str_if(w, "labels", str_from(args_text(a, "label", "")));
     if (args_has(a, "remove-after"))
-        json_cstr(&w, "removeAfter", args_text(a, "remove-after", ""));
-    json_flag(&w, "approval", args_has(a, "approval"));
-    json_flag(&w, "server", args_has(a, "server"));
-    json_end(&w);
-    code =
-        call_ask(&c, "POST", STR("/v1/tokens"), "application/json", "application/json", buf_str(&body));
+        json_cstr(w, "removeAfter", args_text(a, "remove-after", ""));
+    json_flag(w, "approval", args_has(a, "approval"));
+    json_flag(w, "server", args_has(a, "server"));
+    code = call_ask_json(&c, "POST", STR("/v1/tokens"));
     if (code < 0 && !output_response(a, &c.body)) {
         struct str token = node_text(c.root, "token");
 
@@ -90,7 +86,6 @@ static int token_create(const struct args *a)
                                       : "host:\n  weft join TOKEN");
         printf("%.*s\n", STR_ARG(token));
     }
-    buf_done(&body);
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 
@@ -102,17 +97,13 @@ static int token_list(const struct args *a)
 static int token_revoke(const struct args *a)
 {
     struct call c;
-    struct buf path;
     int code;
 
     call_init(&c, a);
-    buf_init(&path, 4096);
-    buf_adds(&path, "/v1/tokens/");
-    call_escape(&path, str_from(a->rest[0]));
-    code = call_ask(&c, "DELETE", buf_str(&path), "application/json", "application/json", STR_NONE);
+    code = call_ask_json(&c, "DELETE",
+                         arena_printf(&c.arena, "/v1/tokens/%s", call_escaped(&c.arena, str_from(a->rest[0]))));
     if (code < 0 && !output_response(a, &c.body))
         printf("token %s revoked\n", a->rest[0]);
-    buf_done(&path);
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 

@@ -145,19 +145,16 @@ static void add_certificate(struct arena *a, struct node *document, const struct
 /* If the response has only Credentials, add their certificates and return true. */
 static bool add_certificates(struct call *c)
 {
-    const struct node *items = node_get(c->root, STR("items")), *all = NULL;
+    const struct node *items = node_get(c->root, STR("items")), *all;
     struct node *first = items ? items->first : c->root, *n = first;
     struct call status;
-    struct err ignored;
 
     while (n && str_eq(node_text(n, "kind"), STR("Credential")))
         n = n->next;
     if (n || !first)
         return false;
     call_init(&status, c->args);
-    if (call_send(&status, "GET", STR("/v1/credentials/status"), "application/json",
-                  "application/json", STR_NONE, &ignored) == 0)
-        all = node_get(status.root, STR("items"));
+    all = node_get(call_try_json(&status, "GET", STR("/v1/credentials/status")), STR("items"));
     for (n = first; all && n; n = n->next)
         add_certificate(&c->arena, n, all);
     (void)call_done(&status, 0);
@@ -580,8 +577,7 @@ static bool is_absent(const struct args *a, const struct kind *k, struct str nam
     call_init(&c, a);
     buf_init(&path, GET_PATH_BYTES);
     get_document_path(a, k, name, &path);
-    is = call_send(&c, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &later) == 0 &&
-         c.status == 404;
+    is = call_send_json(&c, "GET", buf_str(&path), &later) == 0 && c.status == 404;
     buf_done(&path);
     (void)call_done(&c, 0);
     return is;

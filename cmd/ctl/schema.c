@@ -12,10 +12,7 @@ static int schema_run(const struct args *a)
     struct buf text;
     struct json_writer w = json_writer(&text);
     struct err err;
-    bool is_json; /* there is no other form */
 
-    if (!args_wants_json(a, &is_json))
-        return EXIT_USAGE;
     if (a->rest_count && (!k || k->status != FIELD_BUILT)) {
         (void)err_set(&err, ERR_MISSING, "\"%s\" is no supported kind; see weft get --help",
                       a->rest[0]);

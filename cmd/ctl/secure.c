@@ -239,8 +239,7 @@ static int print_stored(const struct node *answer, const struct secure_target *t
 
 static int send_document(const struct args *a, const struct secure_target *t, struct str document)
 {
-    bool is_check = args_has(a, "check"),
-         is_json = str_eq(str_from(args_text(a, "output", "table")), STR("json"));
+    bool is_check = args_has(a, "check"), is_json = output_is_json(a);
     const char *query = args_has(a, "wait") ? "hosts=away" : "dryRun=false";
     struct call c;
     int code;
@@ -281,15 +280,10 @@ static int send_document(const struct args *a, const struct secure_target *t, st
 
 int secure_run(const struct args *a)
 {
-    const char *output = args_text(a, "output", "table");
     struct secure_target t;
     struct buf document;
     int code;
 
-    if (!str_eq(str_from(output), STR("table")) && !str_eq(str_from(output), STR("json"))) {
-        fprintf(stderr, "weft: --output %s: write table or json\n", output);
-        return EXIT_USAGE;
-    }
     if ((args_has(a, "check") && args_refuse(a, "wait", "with --check")) || read_target(a, &t))
         return EXIT_USAGE;
     buf_init(&document, LIMIT_OBJECT_BYTES);

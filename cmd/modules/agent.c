@@ -2,13 +2,8 @@
 #include "cmd/agent/config/module.h"
 #include "cmd/modules/table.h"
 
-#include <stddef.h>
-
-#define DECLARE(part) extern const struct agent_module part;
-#define ADDRESS(part) &part,
-
-#define DECLARATIONS(name, agent, server, cli, documents, proxy) agent(DECLARE, name##_agent)
-#define ADDRESSES(name, agent, server, cli, documents, proxy)    agent(ADDRESS, name##_agent)
+#define COLUMN(each, name, agent, server, cli, documents, proxy)                                   \
+    agent(each, agent_module, name##_agent)
 
 MODULES(DECLARATIONS)
 

@@ -2,14 +2,8 @@
 #include "cmd/modules/table.h"
 #include "mesh/kinds/module.h"
 
-#include <stddef.h>
-
-#define DECLARE(part) extern const struct document_module part;
-#define ADDRESS(part) &part,
-
-#define DECLARATIONS(name, agent, server, cli, documents, proxy)                                   \
-    documents(DECLARE, name##_documents)
-#define ADDRESSES(name, agent, server, cli, documents, proxy) documents(ADDRESS, name##_documents)
+#define COLUMN(each, name, agent, server, cli, documents, proxy)                                   \
+    documents(each, document_module, name##_documents)
 
 MODULES(DECLARATIONS)
 

@@ -2,13 +2,8 @@
 #include "cmd/modules/table.h"
 #include "proxy/module.h"
 
-#include <stddef.h>
-
-#define DECLARE(part) extern const struct proxy_module part;
-#define ADDRESS(part) &part,
-
-#define DECLARATIONS(name, agent, server, cli, documents, proxy) proxy(DECLARE, name##_proxy)
-#define ADDRESSES(name, agent, server, cli, documents, proxy)    proxy(ADDRESS, name##_proxy)
+#define COLUMN(each, name, agent, server, cli, documents, proxy)                                   \
+    proxy(each, proxy_module, name##_proxy)
 
 MODULES(DECLARATIONS)
 

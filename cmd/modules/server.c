@@ -2,13 +2,8 @@
 #include "cmd/modules/table.h"
 #include "cmd/server/state/module.h"
 
-#include <stddef.h>
-
-#define DECLARE(part) extern const struct server_module part;
-#define ADDRESS(part) &part,
-
-#define DECLARATIONS(name, agent, server, cli, documents, proxy) server(DECLARE, name##_server)
-#define ADDRESSES(name, agent, server, cli, documents, proxy)    server(ADDRESS, name##_server)
+#define COLUMN(each, name, agent, server, cli, documents, proxy)                                   \
+    server(each, server_module, name##_server)
 
 MODULES(DECLARATIONS)
 

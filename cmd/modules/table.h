@@ -1,13 +1,19 @@
 /* The table of modules: the optional features, each in its folder cmd/modules/NAME.
  *
  * A row says in which layers a module takes part. For each of them it defines NAME_LAYER, such as
- * gossip_agent, in LAYER/module.c. The files beside this one make an array of each column, so that
- * a test of one layer does not link the others. Modules open in this order, and close in reverse.
+ * gossip_agent. The files beside this one make an array of each column, so that a test of one layer
+ * does not link the others. Modules open in this order, and close in reverse.
  */
 #pragma once
 
-#define YES(each, part) each(part)
-#define NO(each, part)
+#define YES(each, type, part) each(type, part)
+#define NO(each, type, part)
+
+/* For MODULES(). The file of a column defines COLUMN, which picks its part of a row. */
+#define DECLARE(type, part) extern const struct type part;
+#define ADDRESS(type, part) &part,
+#define DECLARATIONS(...)   COLUMN(DECLARE, __VA_ARGS__)
+#define ADDRESSES(...)      COLUMN(ADDRESS, __VA_ARGS__)
 
 /* clang-format off */
 #define MODULES(ROW) \

@@ -6,9 +6,7 @@
 #include "cmd/operation/allow_rules.h"
 #include "cmd/operation/change_wait.h"
 #include "cmd/operation/service_lookup.h"
-#include "mesh/base/limits.h"
 #include "mesh/base/random.h"
-#include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 
 #define TRIES      40 /* while others change the same policy */
@@ -48,10 +46,10 @@ static int find_service(struct allow *x)
 
 static int get_policy(struct call *c, struct str ns, struct str name, struct err *err)
 {
-    return call_send(c, "GET",
-                     arena_printf(&c->arena, "/v1/namespaces/%.*s/authorizationpolicies/%.*s",
-                                  STR_ARG(ns), STR_ARG(name)),
-                     "application/json", NULL, STR_NONE, err);
+    return call_send_json(c, "GET",
+                          arena_printf(&c->arena, "/v1/namespaces/%.*s/authorizationpolicies/%.*s",
+                                       STR_ARG(ns), STR_ARG(name)),
+                          err);
 }
 
 /* *out is NULL if there is no such policy in the service's namespace. */
@@ -360,10 +358,10 @@ static int check_confirmed(const struct allow *x)
         const struct str revision = node_text(n, "metadata.resourceVersion");
         struct err err;
 
-        if (call_send(c, "GET",
-                      arena_printf(&c->arena, "/v1/revisions/%.*s?from=%.*s", STR_ARG(revision),
-                                   STR_ARG(revision)),
-                      "application/json", NULL, STR_NONE, &err))
+        if (call_send_json(c, "GET",
+                           arena_printf(&c->arena, "/v1/revisions/%.*s?from=%.*s",
+                                        STR_ARG(revision), STR_ARG(revision)),
+                           &err))
             return tell_failure(x->user, &err);
         if (c->status == 200 && node_get(c->root, STR("confirmBy")))
             return tell_error(x->user, EXIT_CONFLICT,
@@ -505,7 +503,7 @@ int allow_change(const struct api_user *user, const struct allow_options *option
 
         if (revision == before || i == TRIES || options->order.expect_revision)
             return code;
-        tell_retry(user);
+        user->retry(user);
         if (!call_pause(user, (int64_t)(random_u64() % PAUSE_MS))) /* each waits for another time */
             return code;
         before = revision;

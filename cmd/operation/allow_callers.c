@@ -6,7 +6,6 @@
 #include "cmd/operation/secure_policy.h"
 #include "cmd/operation/service_lookup.h"
 #include "mesh/base/addr.h"
-#include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/identity.h"
 
@@ -36,20 +35,11 @@ static void add_principal(struct allow *x, struct str id)
 
 static const struct node *explain(struct allow *x, struct str caller)
 {
-    struct buf body;
-    struct json_writer w = json_writer(&body);
-    struct err ignored;
-    int rc;
+    struct json_writer *w = call_object(x->call);
 
-    buf_init(&body, LIMIT_OBJECT_BYTES);
-    json_object(&w, NULL);
-    json_str(&w, "caller", caller);
-    json_str(&w, "service", x->service_name);
-    json_end(&w);
-    rc = call_send(x->call, "POST", STR("/v1/explain"), "application/json", "application/json",
-                   buf_str(&body), &ignored);
-    buf_done(&body);
-    return rc == 0 && x->call->status == 200 ? x->call->root : NULL;
+    json_str(w, "caller", caller);
+    json_str(w, "service", x->service_name);
+    return call_try_json(x->call, "POST", STR("/v1/explain"));
 }
 
 /* After the removal of a principal, the service or host that it is named after stands for it. */
@@ -116,16 +106,11 @@ static void add_service(struct allow *x, const struct node *caller)
 /* Returns NULL if the server knows no such host, or does not say. */
 static const struct node *fetch_host(struct allow *x, struct str name)
 {
-    struct err ignored;
-    struct buf path;
-    int rc;
+    struct arena *a = &x->call->arena;
 
-    buf_init(&path, GET_PATH_BYTES);
-    buf_adds(&path, "/v1/hosts/");
-    call_escape(&path, name);
-    rc = call_send(x->call, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &ignored);
-    buf_done(&path);
-    return rc == 0 && x->call->status == 200 && name.n > 0 ? x->call->root : NULL;
+    if (name.n == 0)
+        return NULL;
+    return call_try_json(x->call, "GET", arena_printf(a, "/v1/hosts/%s", call_escaped(a, name)));
 }
 
 static void add_host(struct allow *x, const struct node *host)
@@ -267,12 +252,9 @@ static void add_other(struct allow *x, struct str id)
 /* Return the service's item of /v1/callers, or NULL. */
 static const struct node *fetch_callers(struct allow *x)
 {
-    const struct node *service;
-    struct err ignored;
+    const struct node *service =
+        node_first(call_try_json(x->call, "GET", STR("/v1/callers")), "items");
 
-    if (call_send(x->call, "GET", STR("/v1/callers"), "application/json", NULL, STR_NONE, &ignored))
-        return NULL;
-    service = node_first(x->call->root, "items");
     while (service && !str_eq(service_label(&x->call->arena, service), x->service_name))
         service = service->next;
     return service;

@@ -163,9 +163,9 @@ static int check_later(struct waiting *w, const struct api_user *user, struct er
         struct call c;
 
         call_init_for(&c, user);
-        if (call_send(&c, "GET",
-                      arena_printf(&c.arena, "/v1/revisions/%lld", (long long)w->checked + 1),
-                      "application/json", "application/json", STR_NONE, err))
+        if (call_send_json(&c, "GET",
+                           arena_printf(&c.arena, "/v1/revisions/%lld", (long long)w->checked + 1),
+                           err))
             return call_done(&c, EXIT_UNREACHABLE);
         if (c.status == 503) {
             (void)err_set(err, ERR_IO, "the server cannot read its history");
@@ -249,8 +249,7 @@ static void warn_of_unsaved(const struct call *c)
 static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool is_last)
 {
     struct err err;
-    int rc = call_send(c, "GET", STR("/v1/hosts"), "application/json", "application/json", STR_NONE,
-                       &err);
+    int rc = call_send_json(c, "GET", STR("/v1/hosts"), &err);
 
     tell_progress(c->user, STR_NONE);
     if (rc)
@@ -290,12 +289,8 @@ static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool 
 /* Only a port that is known to stay open is a failure. */
 static int poll_briefly(struct waiting *w, struct call *c, int64_t waited_ms, bool is_last)
 {
-    struct err ignored;
-
     (void)waited_ms;
-    if (call_send(c, "GET", STR("/v1/hosts"), "application/json", "application/json", STR_NONE,
-                  &ignored) ||
-        c->status != 200)
+    if (!call_try_json(c, "GET", STR("/v1/hosts")))
         return EXIT_DONE;
     count_hosts(w, c);
     return w->missing > w->refusing && !is_last ? -1 : check_exposures(w, c);

@@ -125,8 +125,7 @@ int secure_prepare(struct secure_target *t, struct buf *body)
 
     call_init_for(&c, user);
     if (t->is_mesh) {
-        code = call_ask(&c, "GET", STR("/v1/status"), "application/json", "application/json",
-                        STR_NONE);
+        code = call_ask_json(&c, "GET", STR("/v1/status"));
         t->ns = node_text(c.root, "rootNamespace");
         t->ns = arena_str(&c.arena, t->ns.n ? t->ns : STR("istio-system"));
     }
@@ -134,8 +133,7 @@ int secure_prepare(struct secure_target *t, struct buf *body)
         struct call all;
 
         call_init_for(&all, user);
-        code = call_ask(&all, "GET", STR("/v1/peerauthentications"), "application/json",
-                        "application/json", STR_NONE);
+        code = call_ask_json(&all, "GET", STR("/v1/peerauthentications"));
         if (code < 0) {
             const struct node *items = node_get(all.root, STR("items"));
 
@@ -154,8 +152,7 @@ const struct node *secure_plain_callers(struct call *c, struct str ns, struct st
     struct buf body;
     int rc;
 
-    if (call_send(c, "GET", STR("/v1/peerauthentications"), "application/json", NULL, STR_NONE,
-                  &ignored))
+    if (call_send_json(c, "GET", STR("/v1/peerauthentications"), &ignored))
         return NULL;
     buf_init(&body, LIMIT_APPLY_BYTES);
     json_write(make_document(&c->arena, find_document(node_get(c->root, STR("items")), &t), &t), 0,
@@ -180,13 +177,9 @@ bool secure_changes_ports(const struct node *answer)
 
 int secure_apply(struct call *c, const char *query, struct str message, struct str document)
 {
-    struct buf path;
-    int code;
+    const struct str path =
+        arena_printf(&c->arena, "/v1/apply?%s%s%s", query, message.n ? "&message=" : "",
+                     call_escaped(&c->arena, message));
 
-    buf_init(&path, 8192);
-    buf_printf(&path, "/v1/apply?%s%s", query, message.n ? "&message=" : "");
-    call_escape(&path, message);
-    code = call_ask(c, "POST", buf_str(&path), "application/json", "application/json", document);
-    buf_done(&path);
-    return code;
+    return call_ask(c, "POST", path, "application/json", "application/json", document);
 }

@@ -1,7 +1,6 @@
 #include "cmd/operation/service_lookup.h"
 
 #include "cmd/common/tell.h"
-#include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/missing_service.h"
@@ -14,21 +13,15 @@ struct str service_label(struct arena *a, const struct node *service)
 
 static int fetch(struct call *c, struct str ns, struct str name, const struct node **out)
 {
-    struct buf path;
     struct err err;
-    int rc;
 
     *out = NULL;
     if (ns.n == 0 || name.n == 0)
         return -1;
-    buf_init(&path, GET_PATH_BYTES);
-    buf_adds(&path, "/v1/services/");
-    call_escape(&path, ns);
-    buf_addc(&path, '/');
-    call_escape(&path, name);
-    rc = call_send(c, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &err);
-    buf_done(&path);
-    if (rc)
+    if (call_send_json(c, "GET",
+                       arena_printf(&c->arena, "/v1/services/%s/%s", call_escaped(&c->arena, ns),
+                                    call_escaped(&c->arena, name)),
+                       &err))
         return tell_failure(c->user, &err);
     if (c->status == 200)
         *out = c->root;
@@ -67,11 +60,9 @@ static bool abbreviates(struct arena *a, struct str name, const struct node *ser
 static const struct node *find_namesakes(struct call *c, struct missing_service *m)
 {
     struct node *found = node_new(&c->arena, NODE_LIST);
-    struct err ignored;
+    const struct node *all = call_try_json(c, "GET", STR("/v1/services"));
 
-    if (call_send(c, "GET", STR("/v1/services"), "application/json", NULL, STR_NONE, &ignored))
-        return found;
-    for (const struct node *n = node_first(c->root, "items"); n; n = n->next) {
+    for (const struct node *n = node_first(all, "items"); n; n = n->next) {
         if (str_eq(node_text(n, "name"), m->name) || abbreviates(&c->arena, m->name, n))
             node_append(found, node_copy(&c->arena, n));
         else
@@ -122,8 +113,8 @@ struct str service_name_identity(struct call *c, struct str identity, struct str
         return identity;
     id = identity_host_of_account(account, &c->arena);
     if (id.n > 0) {
-        if (call_send(c, "GET", arena_printf(&c->arena, "/v1/hosts/%.*s", STR_ARG(id)),
-                      "application/json", NULL, STR_NONE, &ignored))
+        if (call_send_json(c, "GET", arena_printf(&c->arena, "/v1/hosts/%.*s", STR_ARG(id)),
+                           &ignored))
             c->status = 0;
         if (c->status == 200)
             return arena_printf(&c->arena, "host:%.*s", STR_ARG(node_text(c->root, "name")));
@@ -137,19 +128,10 @@ struct str service_name_identity(struct call *c, struct str identity, struct str
 const struct node *service_ask_hosts(struct call *c, const char *subject, struct str ns,
                                      struct str name)
 {
-    struct buf body;
-    struct json_writer w = json_writer(&body);
-    struct err ignored;
-    int rc;
+    struct json_writer *w = call_object(c);
 
-    buf_init(&body, LIMIT_OBJECT_BYTES);
-    json_object(&w, NULL);
-    json_bool(&w, subject, true);
+    json_bool(w, subject, true);
     if (name.n)
-        json_str(&w, "service", arena_printf(&c->arena, "%.*s.%.*s", STR_ARG(name), STR_ARG(ns)));
-    json_end(&w);
-    rc = call_send(c, "POST", STR("/v1/requests"), "application/json", "application/json",
-                   buf_str(&body), &ignored);
-    buf_done(&body);
-    return rc == 0 && c->status == 200 ? node_first(c->root, "items") : NULL;
+        json_str(w, "service", arena_printf(&c->arena, "%.*s.%.*s", STR_ARG(name), STR_ARG(ns)));
+    return node_first(call_try_json(c, "POST", STR("/v1/requests")), "items");
 }

@@ -9,9 +9,8 @@
 
 static bool is_policy(const struct kind *k)
 {
-    return str_has_word(STR("AuthorizationPolicy PeerAuthentication RequestAuthentication "
-                            "RateLimit WasmPlugin TrafficExtension"),
-                        str_from(k->name));
+    return k->id == KIND_AUTHORIZATION_POLICY || k->id == KIND_PEER_AUTHENTICATION ||
+           k->id == KIND_REQUEST_AUTHENTICATION || k->id == KIND_RATE_LIMIT || k->filter;
 }
 
 static bool has_hosts(const struct kind *k)

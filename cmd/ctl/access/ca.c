@@ -159,7 +159,7 @@ static int status_run(const struct args *a)
     if (args_has(a, "json") && !output_is_json(a) && args_refuse(a, "output", "with --json"))
         return EXIT_USAGE;
     call_init(&c, a);
-    code = call_ask(&c, "GET", STR("/v1/authority"), "application/json", NULL, STR_NONE);
+    code = call_ask_json(&c, "GET", STR("/v1/authority"));
     if (code < 0 && args_has(a, "json")) {
         printf("%.*s\n", STR_ARG(buf_str(&c.body)));
         code = EXIT_DONE;
@@ -220,7 +220,7 @@ static int wait_for_rotation(struct call *c, int64_t timeout_ms)
         (void)usleep(POLL_MS * 1000);
         (void)call_done(c, 0);
         call_init(c, a);
-        rc = call_send(c, "GET", STR("/v1/authority"), "application/json", NULL, STR_NONE, &err);
+        rc = call_send_json(c, "GET", STR("/v1/authority"), &err);
     }
     output_progress_clear();
     return c->status == 200 ? -1 : call_refused(c);
@@ -249,11 +249,6 @@ static void announce_root(const struct node *state)
             node_is_true(state, "byHand") ? "before weft ca next" : "now");
 }
 
-static int post(struct call *c, const char *path, struct str body)
-{
-    return call_ask(c, "POST", str_from(path), "application/json", "application/json", body);
-}
-
 /* `wait_ms` is 0 to return at once. */
 static int change(const struct args *a, const char *path, struct str body, int64_t wait_ms)
 {
@@ -261,7 +256,7 @@ static int change(const struct args *a, const char *path, struct str body, int64
     int code;
 
     call_init(&c, a);
-    code = post(&c, path, body);
+    code = call_ask(&c, "POST", str_from(path), "application/json", "application/json", body);
     if (code < 0)
         announce_root(c.root);
     if (code < 0 && wait_ms)
@@ -360,19 +355,8 @@ static int rotate_run(const struct args *a)
 
 static int next_run(const struct args *a)
 {
-    struct json_writer w;
-    struct buf body;
-    int code;
-
-    buf_init(&body, LIMIT_API_BODY_BYTES);
-    w = json_writer(&body);
-    json_object(&w, NULL);
-    if (args_has(a, "force"))
-        json_bool(&w, "force", true);
-    json_end(&w);
-    code = change(a, "/v1/authority/next", buf_str(&body), 0);
-    buf_done(&body);
-    return code;
+    return change(a, "/v1/authority/next",
+                  args_has(a, "force") ? STR("{\"force\":true}") : STR("{}"), 0);
 }
 
 static int back_run(const struct args *a)
@@ -386,7 +370,7 @@ static int csr_run(const struct args *a)
     int code;
 
     call_init(&c, a);
-    code = call_ask(&c, "POST", STR("/v1/authority/request"), "application/json", NULL, STR_NONE);
+    code = call_ask_json(&c, "POST", STR("/v1/authority/request"));
     if (code < 0 && !output_response(a, &c.body))
         printf("%.*s", STR_ARG(node_text(c.root, "request")));
     return call_done(&c, code < 0 ? EXIT_DONE : code);
@@ -466,7 +450,7 @@ static int offline_run(const struct args *a)
         return EXIT_USAGE;
     }
     call_init(&c, a);
-    code = post(&c, "/v1/authority/export", STR_NONE);
+    code = call_ask_json(&c, "POST", STR("/v1/authority/export"));
     if (code < 0)
         code = save_key(path, &c, &err) ? command_failed(&err) : remove_key(a, path);
     if (code == EXIT_DONE && !output_is_json(a))

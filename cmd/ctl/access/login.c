@@ -13,14 +13,9 @@
 #include "cmd/cli/secret_input.h"
 #include "cmd/cli/table.h"
 #include "cmd/cli/token_file.h"
-#include "mesh/base/limits.h"
-#include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 #include "mesh/os/server_account.h"
-#include "proxy/wire/http1.h"
-
-#define JSON "application/json"
 
 static void print_list(const char *before, const struct node *list)
 {
@@ -97,7 +92,7 @@ int login_save(struct call *c, struct context *x)
         return command_failed(&err);
     c->socket = call_remote;
     c->context = x;
-    code = call_ask(c, "GET", STR("/v1/whoami"), JSON, JSON, STR_NONE);
+    code = call_ask_json(c, "GET", STR("/v1/whoami"));
     c->context = NULL;
     if (code >= 0)
         return code;
@@ -145,15 +140,12 @@ static int change_context(const struct args *a, context_fn *change, const char *
     const char *name, *after = "";
     struct arena arena;
     struct err err;
-    bool is_json;
     int code = EXIT_DONE;
 
-    if (!args_wants_json(a, &is_json))
-        return EXIT_USAGE;
     arena_init(&arena);
     if (change(a, &arena, &name, &after, &err)) {
         code = command_failed(&err);
-    } else if (is_json) {
+    } else if (output_is_json(a)) {
         struct node *result = node_new(&arena, NODE_MAP);
 
         node_set(result, STR("context"), node_string(&arena, str_from(name)));
@@ -174,7 +166,7 @@ static int revoke_login(const struct args *a, struct context *x, struct err *err
     call_init(&c, a);
     c.socket = call_remote;
     c.context = x;
-    result = call_send(&c, "DELETE", STR("/v1/login"), JSON, NULL, STR_NONE, err);
+    result = call_send_json(&c, "DELETE", STR("/v1/login"), err);
     if (result == 0 && c.status != 200 && c.status != 401)
         result = err_set(err, ERR_IO, "the server answered %u", c.status);
     (void)call_done(&c, EXIT_DONE);
@@ -220,7 +212,7 @@ static int revoke_variable(const struct args *a)
 
     call_init(&c, a);
     c.socket = call_remote;
-    if (call_send(&c, "DELETE", STR("/v1/login"), JSON, NULL, STR_NONE, &err))
+    if (call_send_json(&c, "DELETE", STR("/v1/login"), &err))
         return call_done(&c, command_failed(&err));
     if (c.status == 409)
         return call_done(&c, -1);
@@ -308,13 +300,10 @@ static int list_run(const struct args *a)
 {
     struct arena arena;
     struct err err;
-    bool is_json;
     int rc;
 
-    if (!args_wants_json(a, &is_json))
-        return EXIT_USAGE;
     arena_init(&arena);
-    rc = list_contexts(&arena, is_json, &err);
+    rc = list_contexts(&arena, output_is_json(a), &err);
     arena_done(&arena);
     return rc ? command_failed(&err) : EXIT_DONE;
 }

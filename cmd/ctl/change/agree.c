@@ -54,7 +54,7 @@ static int poll_hosts(const struct args *a, struct map *missing)
     int code;
 
     call_init(&c, a);
-    code = call_ask(&c, "GET", STR("/v1/hosts"), "application/json", "application/json", STR_NONE);
+    code = call_ask_json(&c, "GET", STR("/v1/hosts"));
     if (code >= 0)
         return call_done(&c, code);
     for (const struct node *n = node_first(c.root, "items"); n; n = n->next) {
@@ -93,8 +93,7 @@ static int agree_run(const struct args *a)
     int code;
 
     call_init(&c, a);
-    code = call_ask(&c, "POST", is_dry_run ? STR("/v1/agree?dryRun=true") : STR("/v1/agree"),
-                    "application/json", "application/json", STR_NONE);
+    code = call_ask_json(&c, "POST", is_dry_run ? STR("/v1/agree?dryRun=true") : STR("/v1/agree"));
     if (code >= 0)
         return call_done(&c, code);
     if (!output_response(a, &c.body))

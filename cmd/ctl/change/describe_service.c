@@ -3,7 +3,6 @@
 #include <inttypes.h>
 
 #include "cmd/cli/screen.h"
-#include "cmd/ctl/get.h"
 #include "cmd/operation/service_lookup.h"
 #include "mesh/schema/instance_state.h"
 #include "mesh/schema/model.h"
@@ -13,27 +12,14 @@
 
 /* ---- fetching ---- */
 
-/* Return the response, or NULL if the server does not give it, as to an editor of one team. */
-static const struct node *fetch(struct call *c, struct str path)
-{
-    struct err ignored;
-
-    if (call_send(c, "GET", path, "application/json", NULL, STR_NONE, &ignored) || c->status != 200)
-        return NULL;
-    return c->root;
-}
-
+/* The server may not give a part, as to an editor of one team. It is then left out. */
 static void add_counts(struct call *c, struct node *calls, const char *member, const char *query,
                        struct str name)
 {
-    const struct node *rows;
-    struct buf path;
+    const struct str path = arena_printf(&c->arena, "/v1/traffic/counts?last=1h&%s=%s", query,
+                                         call_escaped(&c->arena, name));
+    const struct node *rows = node_get(call_try_json(c, "GET", path), STR("rows"));
 
-    buf_init(&path, GET_PATH_BYTES);
-    buf_printf(&path, "/v1/traffic/counts?last=1h&%s=", query);
-    call_escape(&path, name);
-    rows = node_get(fetch(c, buf_str(&path)), STR("rows"));
-    buf_done(&path);
     if (rows)
         node_set(calls, str_from(member), node_copy(&c->arena, rows));
 }
@@ -53,7 +39,8 @@ static void add_open(struct call *c, struct node *calls, const struct node *serv
     buf_init(&path, GET_PATH_BYTES);
     buf_adds(&path, "/v1/traffic");
     get_add_query(&path, "service", node_text(service, "name"));
-    for (const struct node *n = node_first(fetch(c, buf_str(&path)), "edges"); n; n = n->next) {
+    for (const struct node *n = node_first(call_try_json(c, "GET", buf_str(&path)), "edges"); n;
+         n = n->next) {
         if (node_uint(n, "open") > 0 && is_same_service(node_get(n, STR("to")), service))
             node_append(open, node_copy(&c->arena, n));
     }
@@ -146,11 +133,12 @@ struct node *describe_service_fetch(struct call *c, const struct node *service)
     add_counts(c, calls, "made", "by=service&caller", name);
     add_open(c, calls, service);
     node_set(page, STR("calls"), calls);
-    for (n = node_first(fetch(c, STR("/v1/callers")), "items"); n; n = n->next) {
+    for (n = node_first(call_try_json(c, "GET", STR("/v1/callers")), "items"); n; n = n->next) {
         if (is_same_service(n, service) && node_get(n, STR("seen")))
             node_set(page, STR("callers"), node_copy(&c->arena, node_get(n, STR("seen"))));
     }
-    for (n = node_first(fetch(c, STR("/v1/traffic/findings?last=1m")), "items"); n; n = n->next) {
+    for (n = node_first(call_try_json(c, "GET", STR("/v1/traffic/findings?last=1m")), "items"); n;
+         n = n->next) {
         if (node_is_true(n, "active") && is_same_service(node_get(n, STR("service")), service))
             node_append(findings, node_copy(&c->arena, n));
     }

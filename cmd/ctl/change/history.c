@@ -1,6 +1,7 @@
 /* The commands about past changes: history, show, describe and confirm. */
 #include <stdio.h>
 
+#include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/change/describe_service.h"
 #include "cmd/ctl/change_print.h"
@@ -95,10 +96,9 @@ static int history_run(const struct args *a)
     struct str name = STR_NONE;
     const struct kind *k = a->rest_count ? get_target(a, &name) : NULL;
     struct call c;
-    bool is_json;
     int code;
 
-    if ((a->rest_count && !k) || !args_wants_json(a, &is_json))
+    if (a->rest_count && !k)
         return EXIT_USAGE;
     if (name.n == 0 && (k || args_has(a, "namespace"))) {
         fprintf(stderr, "weft: which document? weft history KIND/NAME\n");
@@ -109,7 +109,7 @@ static int history_run(const struct args *a)
                           str_from(args_text(a, "namespace", "default")), name, HISTORY_SHOWN);
     if (code >= 0)
         return call_done(&c, code);
-    if (is_json)
+    if (output_is_json(a))
         screen_print_json(buf_str(&c.body));
     else
         print_history(c.root);
@@ -133,20 +133,16 @@ static int ask_revision(struct call *c, const char *method, struct str revision,
         return EXIT_USAGE;
     }
     buf_clear(&c->body);
-    return call_ask(c, method,
-                    arena_printf(&c->arena, "/v1/revisions/%lld%s", (long long)number, action),
-                    "application/json", "application/json", STR_NONE);
+    return call_ask_json(
+        c, method, arena_printf(&c->arena, "/v1/revisions/%lld%s", (long long)number, action));
 }
 
 static int show_run(const struct args *a)
 {
     const char *meant;
     struct call c;
-    bool is_json;
     int code;
 
-    if (!args_wants_json(a, &is_json))
-        return EXIT_USAGE;
     call_init(&c, a);
     code = ask_revision(&c, "GET", str_from(a->rest[0]), "");
     meant = code == EXIT_USAGE ? get_command_for(str_from(a->rest[0]), STR_NONE, &c.arena) : NULL;
@@ -154,7 +150,7 @@ static int show_run(const struct args *a)
         fprintf(stderr, "weft: for %s, try: %s\n", a->rest[0], meant);
     if (code >= 0)
         return call_done(&c, code);
-    if (is_json) {
+    if (output_is_json(a)) {
         screen_print_json(buf_str(&c.body));
     } else {
         print_head(c.root);
@@ -185,18 +181,15 @@ static int confirm_run(const struct args *a)
 {
     struct str revision = str_from(a->rest[0]);
     struct call c;
-    bool is_json;
     int code;
 
-    if (!args_wants_json(a, &is_json))
-        return EXIT_USAGE;
     call_init(&c, a);
     code = a->rest_count ? -1 : find_unconfirmed(&c, &revision);
     if (code < 0)
         code = ask_revision(&c, "POST", revision, "/confirm");
     if (code >= 0)
         return call_done(&c, code);
-    if (is_json)
+    if (output_is_json(a))
         screen_print_json(buf_str(&c.body));
     else
         printf("revision %.*s is confirmed\n", STR_ARG(revision));
@@ -307,18 +300,9 @@ static int describe_response(struct call *c, bool is_json)
 /* Return the Service document of that name, or NULL. */
 static const struct node *fetch_service_document(struct call *c, struct str ns, struct str name)
 {
-    struct buf path;
-    struct err ignored;
-    int rc;
-
-    buf_init(&path, GET_PATH_BYTES);
-    buf_adds(&path, "/v1/namespaces/");
-    call_escape(&path, ns);
-    buf_adds(&path, "/svc/");
-    call_escape(&path, name);
-    rc = call_send(c, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &ignored);
-    buf_done(&path);
-    return rc == 0 && c->status == 200 ? c->root : NULL;
+    return call_try_json(c, "GET",
+                         arena_printf(&c->arena, "/v1/namespaces/%s/svc/%s",
+                                      call_escaped(&c->arena, ns), call_escaped(&c->arena, name)));
 }
 
 /* Print the page of a service, and then its Service document, if it has one. A Service may also
@@ -362,16 +346,14 @@ static struct str split_target(const struct args *a, struct str *kind)
 
 static int describe_run(const struct args *a)
 {
+    const bool is_json = output_is_json(a);
     struct str kind;
     const struct str name = split_target(a, &kind),
                      host = str_has_word(STR("host hosts"), kind) ? name : STR_NONE;
     struct buf path;
     struct call c;
-    bool is_json;
     int code;
 
-    if (!args_wants_json(a, &is_json))
-        return EXIT_USAGE;
     if (host.n)
         args_warn(a, "namespace all-namespaces", "on a host");
     call_init(&c, a);

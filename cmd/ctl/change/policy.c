@@ -96,14 +96,11 @@ static struct str policy_name(struct call *c, const struct node *service, const 
 static void warn_of_replacement(const struct args *a, struct str ns, struct str name)
 {
     struct call c;
-    struct err unknown;
 
     call_init(&c, a);
-    if (call_send(&c, "GET",
-                  arena_printf(&c.arena, "/v1/namespaces/%.*s/authorizationpolicies/%.*s",
-                               STR_ARG(ns), STR_ARG(name)),
-                  "application/json", NULL, STR_NONE, &unknown) == 0 &&
-        c.status == 200)
+    if (call_try_json(&c, "GET",
+                      arena_printf(&c.arena, "/v1/namespaces/%.*s/authorizationpolicies/%.*s",
+                                   STR_ARG(ns), STR_ARG(name))))
         fprintf(stderr,
                 "weft: warning: applying this replaces the AuthorizationPolicy %.*s/%.*s, with any "
                 "conditions that it has; compare them with weft diff\n",
@@ -198,21 +195,15 @@ static int add_policies(struct call *c, const struct node *service, struct node 
  * run finds both. It is left out for an operator who may not make one. */
 static void warn_of_refusals(const struct args *a, const struct node *all)
 {
-    struct buf body;
-    struct json_writer w = json_writer(&body);
-    struct err unknown;
+    struct json_writer *w;
     struct call c;
 
-    buf_init(&body, LIMIT_APPLY_BYTES);
-    json_object(&w, NULL);
-    json_cstr(&w, "apiVersion", "v1");
-    json_cstr(&w, "kind", "List");
-    json_node(&w, "items", all);
-    json_end(&w);
     call_init(&c, a);
-    if (call_send(&c, "POST", STR("/v1/apply?dryRun&calls"), "application/json", "application/json",
-                  buf_str(&body), &unknown) == 0 &&
-        c.status == 200) {
+    w = call_object(&c);
+    json_cstr(w, "apiVersion", "v1");
+    json_cstr(w, "kind", "List");
+    json_node(w, "items", all);
+    if (call_try_json(&c, "POST", STR("/v1/apply?dryRun&calls"))) {
         for (const struct node *n = node_first(c.root, "calls.affected"); n; n = n->next)
             fprintf(stderr, "weft: warning: applying this %s: %.*s -> %.*s\n",
                     str_eq(node_text(n, "effect"), STR("reset")) ? "resets open connections"
@@ -220,7 +211,6 @@ static void warn_of_refusals(const struct args *a, const struct node *all)
                     STR_ARG(node_text(n, "caller")), STR_ARG(node_text(n, "service")));
     }
     (void)call_done(&c, EXIT_DONE);
-    buf_done(&body);
 }
 
 static void print_json(const struct node *all, bool is_list)
@@ -244,7 +234,6 @@ static void print_json(const struct node *all, bool is_list)
 static bool is_kept_by_hand(const struct args *a, struct str ns, struct str name)
 {
     const struct node *last = NULL;
-    struct err unknown;
     struct call c;
     struct str path;
     bool is_kept;
@@ -253,8 +242,7 @@ static bool is_kept_by_hand(const struct args *a, struct str ns, struct str name
     path = arena_printf(&c.arena, "/v1/revisions?document=AuthorizationPolicy/%.*s/%.*s",
                         STR_ARG(ns), STR_ARG(name));
     /* A server that does not know the query is not asked for further pages. */
-    if (call_send(&c, "GET", path, "application/json", NULL, STR_NONE, &unknown) == 0 &&
-        c.status == 200 &&
+    if (call_try_json(&c, "GET", path) &&
         (node_first(c.root, "items") || !node_text(c.root, "continue").n ||
          get_pages(&c, path, 1) < 0))
         last = node_first(c.root, "items");
@@ -315,8 +303,7 @@ static int suggest_run(const struct args *a)
         args_warn(a, "namespace", "with NAMESPACE/NAME");
     output_divert(a); /* JSON has no comments */
     call_init(&c, a);
-    code =
-        call_ask(&c, "GET", STR("/v1/callers"), "application/json", "application/json", STR_NONE);
+    code = call_ask_json(&c, "GET", STR("/v1/callers"));
     return call_done(&c, code < 0 ? suggest(&c, ns, name) : code);
 }
 

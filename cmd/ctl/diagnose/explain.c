@@ -2,10 +2,10 @@
 #include <stdio.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/output.h"
 #include "cmd/ctl/diagnose/explain_avoided.h"
 #include "cmd/ctl/diagnose/explain_flag.h"
 #include "cmd/ctl/diagnose/explain_request.h"
-#include "mesh/base/limits.h"
 #include "mesh/expr/url.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -130,16 +130,10 @@ static int print(struct call *c, const struct args *a, bool is_json)
 
 static int explain_run(const struct args *a)
 {
-    struct str form = str_from(args_text(a, "output", "text"));
     int code = EXIT_USAGE;
     struct call c;
-    struct buf b;
-    struct json_writer w = json_writer(&b);
+    struct json_writer *w;
 
-    if (!str_eq(form, STR("text")) && !str_eq(form, STR("json"))) {
-        fprintf(stderr, "weft: --output %.*s: write text or json\n", STR_ARG(form));
-        return EXIT_USAGE;
-    }
     if (a->rest_count == 1) {
         code = explain_flag_run(a);
         return code < 0 ? explain_request_run(a) : code;
@@ -150,18 +144,14 @@ static int explain_run(const struct args *a)
         return EXIT_USAGE;
     }
     call_init(&c, a);
-    buf_init(&b, LIMIT_OBJECT_BYTES);
-    json_object(&w, NULL);
-    json_str_if(&w, "caller", str_from(a->rest[0]));
-    json_str_if(&w, "method", str_from(args_text(a, "method", "")));
-    json_str_if(&w, "token", str_from(args_text(a, "token", "")));
-    if (put_target(&w, a) && put_headers(&w, a)) {
-        json_end(&w);
-        code = call_ask(&c, "POST", STR("/v1/explain"), "application/json", "application/json",
-                        buf_str(&b));
-        code = code < 0 ? print(&c, a, str_eq(form, STR("json"))) : code;
+    w = call_object(&c);
+    json_str_if(w, "caller", str_from(a->rest[0]));
+    json_str_if(w, "method", str_from(args_text(a, "method", "")));
+    json_str_if(w, "token", str_from(args_text(a, "token", "")));
+    if (put_target(w, a) && put_headers(w, a)) {
+        code = call_ask_json(&c, "POST", STR("/v1/explain"));
+        code = code < 0 ? print(&c, a, output_is_json(a)) : code;
     }
-    buf_done(&b);
     return call_done(&c, code);
 }
 

@@ -8,7 +8,6 @@
 #include "cmd/ctl/diagnose/explain_flag.h"
 #include "cmd/ctl/diagnose/joined_calls.h"
 #include "mesh/base/addr.h"
-#include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 
 #define LABEL_COLUMNS 12u
@@ -67,22 +66,13 @@ static void print_answer(const struct joined_call *c)
 /* Ask the server how it judges the refused call when `caller` makes it. */
 static const struct node *predict(struct call *c, struct str caller, const struct node *witness)
 {
-    struct buf body;
-    struct json_writer w = json_writer(&body);
-    struct err ignored;
-    int rc;
+    struct json_writer *w = call_object(c);
 
-    buf_init(&body, LIMIT_OBJECT_BYTES);
-    json_object(&w, NULL);
-    json_str(&w, "caller", caller);
-    json_str(&w, "service", requests_service(witness));
-    json_str_if(&w, "method", node_text(witness, "method"));
-    json_str_if(&w, "path", node_text(witness, "path"));
-    json_end(&w);
-    rc = call_send(c, "POST", STR("/v1/explain"), "application/json", "application/json",
-                   buf_str(&body), &ignored);
-    buf_done(&body);
-    return rc == 0 && c->status == 200 ? c->root : NULL;
+    json_str(w, "caller", caller);
+    json_str(w, "service", requests_service(witness));
+    json_str_if(w, "method", node_text(witness, "method"));
+    json_str_if(w, "path", node_text(witness, "path"));
+    return call_try_json(c, "POST", STR("/v1/explain"));
 }
 
 /* Print the line of weft allow that would let the call pass, if the server knows one. A record does

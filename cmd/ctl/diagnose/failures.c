@@ -43,8 +43,7 @@ static int show_local(const struct args *a, const char *socket, bool is_json)
 
     call_init(&c, a);
     c.socket = socket;
-    if (call_send(&c, "GET", STR("/failures"), "application/json", "application/json", STR_NONE,
-                  &err)) {
+    if (call_send_json(&c, "GET", STR("/failures"), &err)) {
         if (machine_has_no_mesh(a))
             return call_done(&c, command_failed(&err));
         fprintf(stderr, "weft: no agent answers at %s\n", socket);
@@ -125,11 +124,10 @@ static int show_counted(const struct args *a, bool is_json)
         return EXIT_USAGE;
     call_init(&c, a);
     c.socket = call_server_socket(a, "server");
-    code = call_ask(&c, "GET",
-                    arena_printf(&c.arena,
-                                 "/v1/traffic/counts?by=caller,service,status&limit=%d&from=%lld",
-                                 COUNTS_ROWS, (long long)MAX(since_ms / 1000, 0)),
-                    "application/json", NULL, STR_NONE);
+    code = call_ask_json(
+        &c, "GET",
+        arena_printf(&c.arena, "/v1/traffic/counts?by=caller,service,status&limit=%d&from=%lld",
+                     COUNTS_ROWS, (long long)MAX(since_ms / 1000, 0)));
     if (code >= 0)
         return call_done(&c, code);
     if (!is_json) {
@@ -149,16 +147,12 @@ static int show_counted(const struct args *a, bool is_json)
 /* Does a server run on this machine, and may this user ask it? */
 static bool reaches_own_server(const struct args *a)
 {
-    struct err ignored;
     struct call c;
     bool reaches;
 
     call_init(&c, a);
     c.socket = call_server_socket(a, CALL_NO_FLAG);
-    reaches = c.socket != call_remote &&
-              call_send(&c, "GET", STR("/v1/whoami"), "application/json", NULL, STR_NONE,
-                        &ignored) == 0 &&
-              c.status == 200;
+    reaches = c.socket != call_remote && call_try_json(&c, "GET", STR("/v1/whoami"));
     (void)call_done(&c, EXIT_DONE);
     return reaches;
 }

@@ -245,8 +245,8 @@ static bool add_pages(struct report *r, const char *folder, const char *socket, 
         c.socket = socket;
         if (page == agent_pages && prefix[0] == '\0')
             c.timeout_ms = AGENT_MS;
-        is_away = call_send(&c, "GET", arena_printf(&c.arena, "%s%s", prefix, page->path),
-                            "application/json", "application/json", STR_NONE, &err) != 0;
+        is_away = call_send_json(&c, "GET", arena_printf(&c.arena, "%s%s", prefix, page->path),
+                                 &err) != 0;
         if (is_away)
             add_missing(r, folder, "", explain_absence(&c, &err, clock_wall_ms() - started_ms));
         else if ((is_away = c.status == 503 && page == pages))
@@ -259,15 +259,7 @@ static bool add_pages(struct report *r, const char *folder, const char *socket, 
 
 static struct str host_path(struct report *r, const char *host)
 {
-    struct buf b;
-    struct str path;
-
-    buf_init(&b, LIMIT_API_BODY_BYTES);
-    buf_adds(&b, "/v1/hosts/");
-    call_escape(&b, str_from(host));
-    path = arena_str(&r->arena, buf_str(&b));
-    buf_done(&b);
-    return path;
+    return arena_printf(&r->arena, "/v1/hosts/%s", call_escaped(&r->arena, str_from(host)));
 }
 
 /* A mistyped name must not give a report without the host. Returns -1, or an exit code. */
@@ -280,8 +272,7 @@ static int check_hosts(struct report *r)
         struct call c;
 
         call_init(&c, r->args);
-        code = call_ask(&c, "GET", host_path(r, host), "application/json", "application/json",
-                        STR_NONE);
+        code = call_ask_json(&c, "GET", host_path(r, host));
         code = call_done(&c, code);
     }
     return code;

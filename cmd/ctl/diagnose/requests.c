@@ -9,7 +9,6 @@
 #include "cmd/cli/module.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/diagnose/left_running.h"
-#include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 
 bool requests_init(struct requests *r, const struct args *a)
@@ -38,7 +37,7 @@ static void write_hosts(struct json_writer *w, const struct args *a)
     json_end(w);
 }
 
-static void write_query(struct buf *b, const struct args *a, const struct requests_query *q)
+static void write_query(struct json_writer *w, const struct args *a, const struct requests_query *q)
 {
     static const struct {
         const char *flag, *member;
@@ -48,34 +47,31 @@ static void write_query(struct buf *b, const struct args *a, const struct reques
                    {"path", "path"},
                    {"status", "status"}};
     const struct node *next = q->after ? node_get(q->after->root, STR("next")) : NULL;
-    struct json_writer w = json_writer(b);
 
-    json_object(&w, NULL);
     for (size_t i = 0; i < COUNT(filters); i++) {
         if (args_has(a, filters[i].flag))
-            json_cstr(&w, filters[i].member, args_text(a, filters[i].flag, ""));
+            json_cstr(w, filters[i].member, args_text(a, filters[i].flag, ""));
     }
     if (args_has(a, "host"))
-        write_hosts(&w, a);
+        write_hosts(w, a);
     if (q->id.p)
-        json_str(&w, "id", q->id);
+        json_str(w, "id", q->id);
     if (q->host.n)
-        json_strs(&w, "hosts", &q->host, 1);
+        json_strs(w, "hosts", &q->host, 1);
     if (q->service.n)
-        json_str(&w, "service", q->service);
-    json_flag(&w, "paths", q->paths);
-    json_flag(&w, "avoided", q->avoided);
+        json_str(w, "service", q->service);
+    json_flag(w, "paths", q->paths);
+    json_flag(w, "avoided", q->avoided);
     if (q->limit)
-        json_uint(&w, "limit", q->limit);
+        json_uint(w, "limit", q->limit);
     if (q->failed || args_has(a, "failed"))
-        json_bool(&w, "failed", true);
+        json_bool(w, "failed", true);
     if (q->waiting)
-        json_bool(&w, "waiting", true);
+        json_bool(w, "waiting", true);
     if (q->summary)
-        json_bool(&w, "summary", true);
+        json_bool(w, "summary", true);
     if (next)
-        json_node(&w, "after", next);
-    json_end(&w);
+        json_node(w, "after", next);
 }
 
 static void report_silent_hosts(struct requests *r, const struct call *c)
@@ -124,16 +120,12 @@ int requests_unreachable(const struct requests *r, const struct err *err)
 int requests_send(struct requests *r, struct call *c, struct requests_query q)
 {
     struct err err;
-    struct buf b;
     int code;
 
     call_init(c, r->args);
     c->socket = r->socket;
-    buf_init(&b, LIMIT_OBJECT_BYTES);
-    write_query(&b, r->args, &q);
-    code = call_send(c, "POST", r->at_agent ? STR("/requests") : STR("/v1/requests"),
-                     "application/json", "application/json", buf_str(&b), &err);
-    buf_done(&b);
+    write_query(call_object(c), r->args, &q);
+    code = call_send_json(c, "POST", r->at_agent ? STR("/requests") : STR("/v1/requests"), &err);
     if (r->is_quiet)
         return code ? EXIT_UNREACHABLE : c->status >= 300 ? EXIT_REFUSED : -1;
     if (code)

@@ -11,7 +11,6 @@
 #include "cmd/ctl/diagnose/requests.h"
 #include "cmd/ctl/diagnose/status_problems.h"
 #include "cmd/ctl/time_flag.h"
-#include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
@@ -832,8 +831,7 @@ static int fetch_status(const struct view *v, struct call *c, struct err *err)
 {
     call_init(c, v->args);
     c->socket = v->requests.socket;
-    return call_send(c, "GET", v->requests.at_agent ? STR("/status") : STR("/v1/status"),
-                     "application/json", "application/json", STR_NONE, err);
+    return call_send_json(c, "GET", v->requests.at_agent ? STR("/status") : STR("/v1/status"), err);
 }
 
 static bool has_behind(const struct call *c)
@@ -931,13 +929,8 @@ static int watch(struct view *v)
 
 static int status_run(const struct args *a)
 {
-    struct str form = str_from(args_text(a, "output", "text"));
-    struct view v = {.args = a, .is_json = str_eq(form, STR("json")), .since_ms = -1};
+    struct view v = {.args = a, .is_json = output_is_json(a), .since_ms = -1};
 
-    if (!v.is_json && !str_eq(form, STR("text"))) {
-        fprintf(stderr, "weft: --output %.*s: write text or json\n", STR_ARG(form));
-        return EXIT_USAGE;
-    }
     if (!requests_init(&v.requests, a) || !time_flag_read(a, "since", &v.since_ms) ||
         (v.requests.at_agent && args_refuse(a, "since", "at an agent; run it on the server")))
         return EXIT_USAGE;

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/diagnose/requests.h"
 #include "mesh/base/limits.h"
@@ -49,14 +50,8 @@ static void print_all(struct tap *t, struct call *c)
 
 static bool read_flags(struct tap *t, const struct args *a, uint64_t *last)
 {
-    struct str form = str_from(args_text(a, "output", "text"));
-
-    t->is_json = str_eq(form, STR("json"));
+    t->is_json = output_is_json(a);
     t->left = UINT64_MAX;
-    if (!t->is_json && !str_eq(form, STR("text"))) {
-        fprintf(stderr, "weft: --output %.*s: write text or json\n", STR_ARG(form));
-        return false;
-    }
     if (args_has(a, "count") &&
         !str_uint(str_from(args_text(a, "count", "")), 1, UINT32_MAX, &t->left)) {
         fprintf(stderr, "weft: --count: write a number from 1 on\n");

@@ -5,7 +5,6 @@
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
 #include "cmd/ctl/hosts/bundle.h"
-#include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 
@@ -13,8 +12,7 @@ int bundle_run(const struct args *a)
 {
     const char *file = a->rest[1];
     struct call c;
-    struct buf body;
-    struct json_writer w = json_writer(&body);
+    struct json_writer *w;
     struct err err;
     int code = -1;
 
@@ -24,27 +22,23 @@ int bundle_run(const struct args *a)
         return EXIT_USAGE;
     }
     call_init(&c, a);
-    buf_init(&body, LIMIT_API_BODY_BYTES);
-    json_object(&w, NULL);
-    json_cstr(&w, "name", a->rest[0]);
-    json_str_if(&w, "address", str_from(args_text(a, "address", "")));
-    json_str_if(&w, "services", str_from(args_text(a, "service", "")));
+    w = call_object(&c);
+    json_cstr(w, "name", a->rest[0]);
+    json_str_if(w, "address", str_from(args_text(a, "address", "")));
+    json_str_if(w, "services", str_from(args_text(a, "service", "")));
     if (args_has(a, "remove-after"))
-        json_cstr(&w, "removeAfter", args_text(a, "remove-after", ""));
-    json_end(&w);
+        json_cstr(w, "removeAfter", args_text(a, "remove-after", ""));
     if (file_exists(file)) {
         (void)err_set(&err, ERR_CONFLICT, "%s exists already: name another file", file);
         code = command_failed(&err);
     }
     if (code < 0)
-        code = call_ask(&c, "POST", STR("/v1/hosts"), "application/json", "application/json",
-                        buf_str(&body));
+        code = call_ask_json(&c, "POST", STR("/v1/hosts"));
     if (code < 0 && file_write(file, buf_str(&c.body), 0600, &err))
         code = command_failed(&err);
     if (code < 0 && !output_members(a, OUTPUT_MEMBERS("name", a->rest[0], "file", file)))
         printf("host %s is a member; on the host: weft join --bundle FILE\nWhoever has %s can be "
                "this host: remove it afterwards\n",
                a->rest[0], file);
-    buf_done(&body);
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }

@@ -9,32 +9,16 @@
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 
-#define PATH_BYTES 4096
-
 /* Send METHOD /v1/hosts/HOST[/what]. If `name` is set, the body is an object with that member. */
 static int change(const struct args *a, struct call *c, const char *method, const char *what,
                   const char *name, struct str value)
 {
-    struct buf path, body;
-    struct json_writer w = json_writer(&body);
-    int code;
-
     call_init(c, a);
-    buf_init(&path, PATH_BYTES);
-    buf_init(&body, LIMIT_API_BODY_BYTES);
-    buf_adds(&path, "/v1/hosts/");
-    call_escape(&path, str_from(a->rest[0]));
-    buf_adds(&path, what);
-    if (name) {
-        json_object(&w, NULL);
-        json_str(&w, name, value);
-        json_end(&w);
-    }
-    code =
-        call_ask(c, method, buf_str(&path), "application/json", "application/json", buf_str(&body));
-    buf_done(&path);
-    buf_done(&body);
-    return code;
+    if (name)
+        json_str(call_object(c), name, value);
+    return call_ask_json(c, method,
+                         arena_printf(&c->arena, "/v1/hosts/%s%s",
+                                      call_escaped(&c->arena, str_from(a->rest[0])), what));
 }
 
 static void print_warning(const struct call *c, const char *member)

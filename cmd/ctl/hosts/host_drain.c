@@ -9,7 +9,6 @@
 #include "cmd/cli/screen.h"
 #include "cmd/common/drain_warning.h"
 #include "mesh/base/duration.h"
-#include "mesh/base/limits.h"
 
 #define DEADLINE    "30s"
 #define POLL_US     200000
@@ -28,35 +27,23 @@ static void forget_response(struct call *c)
  * last resort for a moment; its failure is not printed, because the drain reports its own. */
 static int ask(struct call *c, const char *action, const char *deadline, bool announces)
 {
-    const char *method = *action ? "POST" : "GET", *type = "application/json";
-    struct buf path, body;
-    struct json_writer w = json_writer(&body);
-    struct err ignored;
-    int code = -1;
+    struct json_writer *w = *action ? call_object(c) : NULL;
+    struct str path;
 
-    buf_init(&path, LIMIT_TARGET_BYTES);
-    buf_adds(&path, "/v1/hosts/");
-    call_escape(&path, str_from(c->args->rest[0]));
-    buf_adds(&path, action);
-    buf_init(&body, LIMIT_API_BODY_BYTES);
-    json_object(&w, NULL);
-    if (c->args->rest_count > 1)
-        json_cstr(&w, "service", c->args->rest[1]);
-    if (deadline)
-        json_cstr(&w, "deadline", deadline);
-    if (str_eq(str_from(action), STR("/drain")) && !announces)
-        json_str_if(&w, "reason", str_from(args_text(c->args, "reason", "")));
-    json_flag(&w, "announce", announces);
-    json_end(&w);
+    if (w && c->args->rest_count > 1)
+        json_cstr(w, "service", c->args->rest[1]);
+    if (w && deadline)
+        json_cstr(w, "deadline", deadline);
+    if (announces)
+        json_bool(w, "announce", true);
+    else if (str_eq(str_from(action), STR("/drain")))
+        json_str_if(w, "reason", str_from(args_text(c->args, "reason", "")));
     forget_response(c);
-    if (!announces)
-        code = call_ask(c, method, buf_str(&path), type, type, *action ? buf_str(&body) : STR_NONE);
-    else if (call_send(c, method, buf_str(&path), type, type, buf_str(&body), &ignored) ||
-             c->status != 200)
-        code = EXIT_CONFLICT;
-    buf_done(&body);
-    buf_done(&path);
-    return code;
+    path = arena_printf(&c->arena, "/v1/hosts/%s%s",
+                        call_escaped(&c->arena, str_from(c->args->rest[0])), action);
+    if (announces)
+        return call_try_json(c, "POST", path) ? -1 : EXIT_CONFLICT;
+    return call_ask_json(c, w ? "POST" : "GET", path);
 }
 
 static const char *describe_target(const struct args *a)
@@ -119,7 +106,7 @@ static bool warn_if_last(struct call *c, const struct node *item)
 static int list_instances(struct call *c)
 {
     forget_response(c);
-    return call_ask(c, "GET", STR("/v1/endpoints"), "application/json", NULL, STR_NONE);
+    return call_ask_json(c, "GET", STR("/v1/endpoints"));
 }
 
 /* Does the drain take instances that other drains count on, and would all be replaced? */

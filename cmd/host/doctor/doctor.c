@@ -8,6 +8,7 @@
 
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/command.h"
+#include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/host/doctor/readable.h"
 #include "mesh/base/limits.h"
@@ -216,15 +217,10 @@ static bool has_error(const struct doctor *d)
 
 static int doctor_run(const struct args *a)
 {
-    struct str form = str_from(args_text(a, "output", "text"));
-    bool is_json = str_eq(form, STR("json"));
+    bool is_json = output_is_json(a);
     struct doctor d = {.args = a};
     int code;
 
-    if (!is_json && !str_eq(form, STR("text"))) {
-        fprintf(stderr, "weft: --output %.*s: write text or json\n", STR_ARG(form));
-        return EXIT_USAGE;
-    }
     log_level = LOG_ERROR; /* the findings replace the warnings of the agent's parts */
     arena_init(&d.arena);
     read_host(&d, a);

@@ -70,9 +70,8 @@ static int read_mesh(struct check *c)
         {"documents", "/v1/all"}, {"services", "/v1/services"}, {"endpoints", "/v1/endpoints"},
         {"hosts", "/v1/hosts"},   {"tokens", "/v1/tokens"},     {"operators", "/v1/operators"}};
     struct call *call = &c->call;
-    int code = call_ask(call, "GET", STR("/v1/status"), "application/json", NULL, STR_NONE);
+    int code = call_ask_json(call, "GET", STR("/v1/status"));
     struct node *unsafe;
-    struct err ignored;
 
     if (code >= 0 || !call->root)
         return code;
@@ -86,9 +85,7 @@ static int read_mesh(struct check *c)
     for (size_t i = 0; i < COUNT(agent_lists); i++)
         node_set(c->facts, str_from(agent_lists[i]), node_new(&call->arena, NODE_LIST));
     for (size_t i = 0; i < COUNT(lists); i++) {
-        if (call_send(call, "GET", str_from(lists[i][1]), "application/json", NULL, STR_NONE,
-                      &ignored) == 0 &&
-            node_get(call->root, STR("items")))
+        if (node_get(call_try_json(call, "GET", str_from(lists[i][1])), STR("items")))
             node_set(c->facts, str_from(lists[i][0]), node_get(call->root, STR("items")));
     }
     unsafe = upgrade_documents_unsafe(c->facts, &call->arena);
@@ -133,7 +130,7 @@ static int read_agent(struct check *c)
 {
     struct err err;
 
-    if (call_send(&c->call, "GET", STR("/status"), "application/json", NULL, STR_NONE, &err)) {
+    if (call_send_json(&c->call, "GET", STR("/status"), &err)) {
         fprintf(stderr,
                 "weft: neither a server nor an agent answers on this machine, so the release "
                 "that it has run is unknown; the manual lists all steps\n");
@@ -144,7 +141,7 @@ static int read_agent(struct check *c)
     c->is_standalone = str_eq(node_text(c->call.root, "mode"), STR("standalone"));
     if (c->call.root)
         add_agent(c, c->call.root);
-    if (call_send(&c->call, "GET", STR("/config_dump"), "application/json", NULL, STR_NONE, &err))
+    if (call_send_json(&c->call, "GET", STR("/config_dump"), &err))
         return command_failed(&err);
     add_configuration(c, c->call.root);
     node_set(c->facts, STR("people"), upgrade_people_list(c->facts, &c->call.arena));

@@ -1,6 +1,5 @@
 #include "cmd/host/services/agent_page.h"
 
-#include "cmd/cli/call.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "proxy/rpc/fetch.h"
@@ -29,10 +28,4 @@ const struct node *agent_page_try(const struct args *a, struct str path, struct 
         root = NULL;
     buf_done(&answer);
     return root;
-}
-
-void agent_page_add_parameter(struct buf *path, const char *name, const char *value)
-{
-    buf_printf(path, "%c%s=", str_has(buf_str(path), '?') ? '&' : '?', name);
-    call_escape(path, str_from(value));
 }

@@ -1,9 +1,7 @@
 /* JSON pages of the agent, for commands that go on if it does not answer or lacks the page. */
 #pragma once
 
-#include "cmd/cli/command.h"
-#include "mesh/base/buf.h"
-#include "mesh/format/node.h"
+#include "cmd/cli/call.h"
 
 #define AGENT_SOCKET_FLAG                                                                          \
     {"socket", 's', FLAG_TEXT, "PATH",                                                             \
@@ -12,4 +10,3 @@
 /* Get a page, or post `body` to it. Returns NULL after any failure, and prints nothing. */
 const struct node *agent_page_try(const struct args *a, struct str path, struct str body,
                                   struct arena *arena);
-void agent_page_add_parameter(struct buf *path, const char *name, const char *value);

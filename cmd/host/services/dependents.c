@@ -41,7 +41,7 @@ static const struct node *ask(const struct args *args, const char *name, bool ha
 
     buf_init(&path, LIMIT_TARGET_BYTES);
     buf_adds(&path, "/dependents");
-    agent_page_add_parameter(&path, "service", name);
+    get_add_query(&path, "service", str_from(name));
     while ((facts = agent_page_try(args, buf_str(&path), STR_NONE, a)) &&
            node_is_true(facts, "pending") && (has_sites || node_first(facts, "callers")) &&
            screen_now_ms() < end_ms)

@@ -31,7 +31,7 @@ static bool read_target(const struct args *a, struct buf *path)
         return false;
     }
     if (a->rest_count)
-        agent_page_add_parameter(path, "service", a->rest[0]);
+        get_add_query(path, "service", str_from(a->rest[0]));
     return true;
 }
 
@@ -43,7 +43,7 @@ static struct str preview_path(const struct args *a, struct arena *arena)
     buf_init(&path, LIMIT_TARGET_BYTES);
     buf_adds(&path, "/drain/preview");
     if (a->rest_count)
-        agent_page_add_parameter(&path, "service", a->rest[0]);
+        get_add_query(&path, "service", str_from(a->rest[0]));
     text = arena_str(arena, buf_str(&path));
     buf_done(&path);
     return text;
@@ -207,9 +207,9 @@ static int drain_run(const struct args *a)
         fprintf(stderr, "weft: --shutdown needs --all\n");
     else if (read_target(a, &path))
         code = is_shutdown ? EXIT_DONE : check_last_instances(a);
-    agent_page_add_parameter(&path, "deadline", deadline);
+    get_add_query(&path, "deadline", str_from(deadline));
     if (*args_text(a, "reason", ""))
-        agent_page_add_parameter(&path, "reason", args_text(a, "reason", ""));
+        get_add_query(&path, "reason", str_from(args_text(a, "reason", "")));
     if (code == EXIT_DONE)
         code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
     if (code == EXIT_DONE && args_has(a, "no-wait")) {

@@ -34,9 +34,9 @@ static int heartbeat_run(const struct args *a)
     buf_init(&path, LIMIT_TARGET_BYTES);
     buf_init(&answer, LIMIT_API_BODY_BYTES);
     buf_adds(&path, "/heartbeat");
-    agent_page_add_parameter(&path, "service", a->rest[0]);
+    get_add_query(&path, "service", str_from(a->rest[0]));
     if (*failure)
-        agent_page_add_parameter(&path, "failure", failure);
+        get_add_query(&path, "failure", str_from(failure));
     else if (args_has(a, "failure"))
         fprintf(stderr, "weft: warning: --failure is empty, so the service counts as healthy\n");
     code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
@@ -57,7 +57,7 @@ static int change_service(const struct args *a, struct str body)
     buf_init(&path, LIMIT_TARGET_BYTES);
     buf_init(&answer, LIMIT_API_BODY_BYTES);
     buf_adds(&path, "/services");
-    agent_page_add_parameter(&path, "service", a->rest[0]);
+    get_add_query(&path, "service", str_from(a->rest[0]));
     code = agent_request(a, "POST", buf_str(&path), body, &answer);
     buf_done(&answer);
     buf_done(&path);

@@ -19,7 +19,7 @@
 #include "store/store.h"
 
 /* One line per part, or an item if there is a writer. */
-static bool tell(struct json_writer *w, const char *part, int rc, const struct err *err,
+static bool show(struct json_writer *w, const char *part, int rc, const struct err *err,
                  const char *good)
 {
     if (!w) {
@@ -44,7 +44,7 @@ static bool check_rows(struct json_writer *w, struct store *s, struct arena *a)
     int rc;
 
     rc = revision_check(s, &health, &err);
-    good &= tell(w, "revisions", rc, &err,
+    good &= show(w, "revisions", rc, &err,
                  arena_printf(a,
                               "%lld to %lld, whole; %zu objects read; %zu unfinished commits, "
                               "which the next start removes",
@@ -52,12 +52,12 @@ static bool check_rows(struct json_writer *w, struct store *s, struct arena *a)
                               health.orphans)
                      .p);
     rc = ledger_audit_verify(s, &rows, &err);
-    good &= tell(w, "audit", rc, &err,
+    good &= show(w, "audit", rc, &err,
                  arena_printf(a, "%lld rows, the chain is whole", (long long)rows).p);
     rc = check_hosts(s, &counts, &err);
-    good &= tell(w, "hosts", rc, &err, arena_printf(a, "%zu, each with its key", counts.hosts).p);
+    good &= show(w, "hosts", rc, &err, arena_printf(a, "%zu, each with its key", counts.hosts).p);
     rc = check_tokens(s, &counts, &err);
-    good &= tell(w, "tokens", rc, &err, arena_printf(a, "%zu, none overused", counts.tokens).p);
+    good &= show(w, "tokens", rc, &err, arena_printf(a, "%zu, none overused", counts.tokens).p);
     return good;
 }
 
@@ -83,7 +83,7 @@ static bool check_ca(struct json_writer *w, struct store *s, const char *dir, co
         ca_view(ca, &v);
         time_format(&until, ca_issuer_not_after_ms(ca), false);
     }
-    good = tell(w, "authority", ca ? 0 : -1, &err,
+    good = show(w, "authority", ca ? 0 : -1, &err,
                 arena_printf(a, "%s; the issuer ends %.*s",
                              v.is_locked ? "root and issuer fit, the key is encrypted and was not looked at" : "root, issuer and key fit",
                              STR_ARG(buf_str(&until)))
@@ -119,7 +119,7 @@ int server_check(const struct args *a)
 
             if (w)
                 json_array(w, "items");
-            good = tell(
+            good = show(
                 w, "database", store ? 0 : -1, &err,
                 store
                     ? arena_printf(&arena, "%s, whole, at %lld", db, (long long)store_seq(store)).p

@@ -324,7 +324,7 @@ def test_a_token_admits_a_job_to_another_mesh_and_leaving_deletes_it():
     with Mesh() as m, Mesh() as other:
         m.server()
         restart_server(m, service_jwt_issuer=ISSUER)
-        shop = add_shop(m).service("orders", None, **KEYS).join()
+        shop = add_shop(m).service("orders", None, direct_grpc="true", **KEYS).join()
         token = token_of(shop)
         other.server()
         rule = {"when": [{"claim": ["sub"], "values": [ORDERS]}], "role": "view"}
@@ -335,9 +335,10 @@ def test_a_token_admits_a_job_to_another_mesh_and_leaving_deletes_it():
             json.dumps({"apiVersion": "weft/v1", "kind": "IdentityProvider", "metadata": metadata, "spec": spec})
         )
         assert other.api("POST", "/v1/login", {"provider": "prod", "idToken": token})[0] == 201
+        wait_until("direct_grpc has its files", (shop.dir / "grpc/default.orders/cert.pem").exists)
         shop.agent.stop()
         must(shop.weft("leave"))
-        assert not token_file(shop).exists()
+        assert not (shop.dir / "jwt").exists() and not (shop.dir / "grpc").exists()
 
 
 # ---- the guide, with Vault and Traefik ----

@@ -1,10 +1,11 @@
-/* weft console: serve the page on loopback and print a link, or ask the server for one of its own.
- */
+/* weft console: serves the web console on this machine and relays its requests to the server, or
+ * asks the server for a link to its own. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
@@ -110,8 +111,7 @@ static void announce(const struct console *c, struct context *context)
 
     call_init(&call, c->relay.args);
     call.context = context;
-    if (call_send(&call, "POST", STR("/v1/console/logins"), "application/json", NULL, STR_NONE,
-                  &err))
+    if (call_send_json(&call, "POST", STR("/v1/console/logins"), &err))
         fprintf(stderr, "weft: the sign-in is not recorded in the audit log: %s\n", err.text);
     (void)call_done(&call, EXIT_DONE);
 }
@@ -157,7 +157,7 @@ static int run_on_loopback(const struct args *a, uint16_t port)
             return call_done(&who, command_failed(&err));
         who.context = &c.relay.context;
     }
-    code = call_ask(&who, "GET", STR("/v1/whoami"), "application/json", NULL, STR_NONE);
+    code = call_ask_json(&who, "GET", STR("/v1/whoami"));
     if (code >= 0)
         return call_done(&who, code);
     announce(&c, who.context);
@@ -204,7 +204,7 @@ static const struct flag flags[] = {
     CALL_SOCKET_FLAG,
 };
 
-const struct command console_command = {
+static const struct command console_command = {
     "console",
     "[flags]",
     "Open the web console.",
@@ -217,3 +217,10 @@ const struct command console_command = {
     0,
     0,
     console_run};
+
+const struct cli_module console_cli = {
+    .commands = &console_command,
+    .command_count = 1,
+    .follows = "analyze",
+    .group = "diagnosis",
+};

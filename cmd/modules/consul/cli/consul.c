@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/table.h"
 #include "mesh/format/json.h"
@@ -132,7 +133,7 @@ static int check_run(const struct args *a)
     call_init(&x.call, a);
     x.pages = node_new(&x.arena, NODE_MAP);
     x.items = node_new(&x.arena, NODE_LIST);
-    code = call_ask(&x.call, "GET", STR("/v1/hosts"), "application/json", NULL, STR_NONE);
+    code = call_ask_json(&x.call, "GET", STR("/v1/hosts"));
     for (const struct node *n =
              code < 0 && x.call.root ? node_first(node_copy(&x.arena, x.call.root), "items") : NULL;
          n && code < 0; n = n->next) {
@@ -154,7 +155,7 @@ static int check_run(const struct args *a)
 
 static const struct flag flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
 
-const struct command consul_check_command = {
+static const struct command consul_check_command = {
     "consul check",
     "[flags]",
     "Say whether Consul can stop.",
@@ -168,3 +169,10 @@ const struct command consul_check_command = {
     0,
     0,
     check_run};
+
+const struct cli_module consul_cli = {
+    .commands = &consul_check_command,
+    .command_count = 1,
+    .follows = "gossip rotate",
+    .group = "hosts",
+};

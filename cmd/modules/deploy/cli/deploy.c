@@ -1,5 +1,6 @@
-#include "cmd/modules/deploy/cli/deploy.h"
-
+/* weft deploy: drains an instance, runs the command that replaces it, and checks the new one.
+ * The agent takes all steps but one (deploys.h): the command runs here, with the caller's account,
+ * environment and terminal. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,6 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/cli/drain_checks.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/host/services/agent_page.h"
@@ -384,7 +386,7 @@ static const struct flag flags[] = {
     AGENT_SOCKET_FLAG,
 };
 
-const struct command deploy_command = {
+static const struct command deploy_command = {
     "deploy",
     "SERVICE [flags] -- COMMAND...",
     "Restart a service of this host with a new version, without failing a call.",
@@ -406,3 +408,10 @@ const struct command deploy_command = {
     2,
     ARGS_MAX,
     deploy_run};
+
+const struct cli_module deploy_cli = {
+    .commands = &deploy_command,
+    .command_count = 1,
+    .follows = "heartbeat",
+    .group = "services",
+};

@@ -1,5 +1,15 @@
-#include "cmd/modules/docker/cli/container_watch.h"
-
+/* `weft agent containers`: the watcher of Docker and Podman.
+ *
+ * Access to the socket of a runtime equals root, so the agent has none. This small process has,
+ * without a network, and takes no input from the agent.
+ *
+ * Flow:      it follows GET /events of each runtime, reads GET /containers/json after a change, and
+ *            writes the list (container_list.h) to everybody who is connected
+ *            to the socket that systemd has passed. It ends with the last of them. Without such a
+ *            socket it prints the list once.
+ * Errors:    a runtime that cannot be read keeps its last containers, which may go on running.
+ * Source:    the Docker Engine API, which Podman also serves.
+ */
 #include <dirent.h>
 #include <errno.h>
 #include <poll.h>
@@ -11,7 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cmd/cli/command.h"
+#include "cmd/cli/module.h"
 #include "cmd/modules/docker/agent/container_list.h"
 #include "cmd/modules/docker/cli/container_api.h"
 #include "cmd/modules/docker/cli/container_rootless.h"
@@ -457,7 +467,7 @@ static int print_once(struct watcher *w)
     return EXIT_DONE;
 }
 
-int container_watch_run(const struct args *args)
+static int container_watch_run(const struct args *args)
 {
     struct watcher w = {.runtimes = {
                             {.name = "docker",
@@ -498,3 +508,23 @@ int container_watch_run(const struct args *args)
     notify_close(&w.manager);
     return rc;
 }
+
+static const struct command command = {
+    "agent containers",
+    "",
+    "List the containers of Docker and Podman as the agent sees them.",
+    "Prints their names, addresses and weft labels as JSON. Needs root. weft-containers.service "
+    "runs this command to inform\n"
+    "the agent, which has no access to the runtimes.",
+    NULL,
+    0,
+    0,
+    0,
+    container_watch_run};
+
+const struct cli_module docker_cli = {
+    .commands = &command,
+    .command_count = 1,
+    .follows = "agent release",
+    .group = "units",
+};

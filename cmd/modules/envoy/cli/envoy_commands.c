@@ -1,8 +1,6 @@
 /* `weft envoy-bootstrap` and `weft export xds`: files for an Envoy that takes the agent's place on
  * this host. No process of weft runs there, so these commands also renew the host's certificate. */
 
-#include "cmd/modules/envoy/cli/envoy_commands.h"
-
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,10 +10,11 @@
 
 #include "cmd/agent/certs/recovery.h"
 #include "cmd/agent/config/services.h"
-#include "cmd/cli/command.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/host/join.h"
 #include "cmd/host/member_call.h"
+#include "cmd/modules/envoy/cli/envoy_unit.h"
 #include "cmd/modules/envoy/cli/local_envoy.h"
 #include "cmd/modules/envoy/translate/bootstrap.h"
 #include "cmd/modules/envoy/translate/node.h"
@@ -26,6 +25,7 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 #include "mesh/os/local_address.h"
+#include "mesh/os/spawn.h"
 #include "mesh/schema/identity.h"
 #include "pki/creds.h"
 #include "pki/key.h"
@@ -405,7 +405,7 @@ static const struct flag flags[] = {
      "How Envoy gets its configuration: grpc (default), delta or rest."},
 };
 
-const struct command envoy_commands[] = {
+static const struct command envoy_commands[] = {
     {"envoy-bootstrap", "[flags] DIR",
      "Write the files with which an Envoy takes the agent's place.",
      "The host must have joined. Envoy then gets what services.d describes from the server, by "
@@ -424,4 +424,17 @@ const struct command envoy_commands[] = {
      "changed, and after five minutes without an export the host counts as away.\n\n"
      "  weft export xds /var/lib/weft-envoy",
      flags, COUNT(flags) - 1, 1, 1, export_run},
+};
+
+static const char *const install_command[] = {SPAWN_SELF, "agent", "setup", "--envoy", NULL};
+
+const struct cli_module envoy_cli = {
+    .commands = envoy_commands,
+    .command_count = COUNT(envoy_commands),
+    .follows = "grpc-bootstrap",
+    .group = "services",
+    .additions = envoy_unit_additions,
+    .print_status = envoy_print_status,
+    .proxy = &envoy_proxy,
+    .install_command = install_command,
 };

@@ -6,10 +6,12 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "cmd/host/install/setup.h"
 #include "mesh/base/buf.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/envoy_drain.h"
 
+#define ENVOY_UNIT "weft-envoy.service"
 #define UNIT_PATH  "/etc/systemd/system/" ENVOY_UNIT
 #define UNIT_BYTES (64u << 10)
 
@@ -49,6 +51,8 @@ static void insert_flags(struct str unit, struct str flags, struct buf *out)
     buf_add(out, unit);
 }
 
+/* Name a changed file on standard error. A command that may set a drain time, or that does not run
+ * Envoy itself, stays as it is. */
 static int edit_file(const char *name, bool *is_changed, struct err *err)
 {
     struct buf former, next;
@@ -75,14 +79,34 @@ static int edit_file(const char *name, bool *is_changed, struct err *err)
     return rc;
 }
 
-int envoy_unit_add_flags(bool *is_changed, struct err *err)
+/* A restart of Envoy cuts its calls, so the administrator chooses the moment. Until then, weft
+ * status names the host. */
+static int upgrade_envoy(struct err *err)
 {
+    bool is_changed = false;
     glob_t found = {0};
-    int rc = edit_file(UNIT_PATH, is_changed, err);
+    int rc = edit_file(UNIT_PATH, &is_changed, err);
 
     (void)glob(UNIT_PATH ".d/*.conf", 0, NULL, &found); /* there are rarely any */
     for (size_t i = 0; rc == 0 && i < found.gl_pathc; i++)
-        rc = edit_file(found.gl_pathv[i], is_changed, err);
+        rc = edit_file(found.gl_pathv[i], &is_changed, err);
     globfree(&found);
-    return rc;
+    if (rc || !is_changed)
+        return rc;
+    fprintf(stderr, "weft: that takes effect with systemctl restart " ENVOY_UNIT
+                    ", which closes Envoy's connections\n");
+    return setup_reload_units(err);
 }
+
+static int set_up(const struct args *a)
+{
+    if (!args_has(a, "envoy"))
+        return -1;
+    return args_refuse(a, "remove", "with --envoy") ? EXIT_USAGE : setup_as_root(upgrade_envoy);
+}
+
+static const struct flag setup_flag = {
+    "envoy", 0, FLAG_SWITCH, NULL,
+    "Only add the drain time to a weft-envoy.service that lacks it. An upgrade does this."};
+const struct command_addition envoy_unit_additions[] = {
+    {"agent setup", &setup_flag, 1, "remove", set_up}, {0}};

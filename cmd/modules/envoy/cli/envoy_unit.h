@@ -6,10 +6,6 @@
  */
 #pragma once
 
-#include "mesh/base/err.h"
+#include "cmd/cli/module.h"
 
-#define ENVOY_UNIT "weft-envoy.service"
-
-/* Name each changed file on standard error. *is_changed becomes true if there was one. A command
- * that may set a drain time, or that does not run Envoy itself, stays as it is. */
-int envoy_unit_add_flags(bool *is_changed, struct err *err) MUST_USE;
+extern const struct command_addition envoy_unit_additions[]; /* weft agent setup --envoy */

@@ -10,7 +10,7 @@
 #pragma once
 
 #include "cmd/agent/config/settings.h"
-#include "cmd/cli/command.h"
+#include "cmd/cli/module.h"
 #include "mesh/base/arena.h"
 #include "mesh/schema/envoy_drain.h"
 
@@ -52,3 +52,7 @@ bool local_envoy_exists(const struct args *args);
  * needs no access to the admin socket. */
 bool local_envoy_has_short_drain(const char *bootstrap);
 struct local_envoy local_envoy_read(const struct args *args, struct arena *a);
+
+/* status_envoy.c */
+extern const struct other_proxy envoy_proxy;
+void envoy_print_status(enum status_place place, const struct status_page *page);

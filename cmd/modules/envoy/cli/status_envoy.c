@@ -1,12 +1,13 @@
-#include "cmd/modules/envoy/cli/status_envoy.h"
-
+/* What weft status and weft doctor show of Envoys. */
 #include <stdio.h>
 
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
+#include "cmd/host/doctor/doctor.h"
 #include "cmd/modules/envoy/cli/local_envoy.h"
 
 #define LABEL_COLUMNS 12u
+#define HOSTS_NAMED   5u
 #define POLL_MS       200
 
 static void print_row(const char *label, struct str text)
@@ -64,7 +65,7 @@ static void print_json(const struct local_envoy *e, struct arena *a)
     output_end(&o);
 }
 
-int status_envoy(const struct args *args, bool is_json, int64_t wait_ms)
+static int print_page(const struct args *args, bool is_json, int64_t wait_ms)
 {
     int64_t until_ms = screen_now_ms() + wait_ms;
     struct local_envoy e;
@@ -84,3 +85,41 @@ int status_envoy(const struct args *args, bool is_json, int64_t wait_ms)
     /* Nothing on this host judges the traffic. */
     return e.problems || args_has(args, "check-traffic") ? EXIT_FINDINGS : EXIT_DONE;
 }
+
+void envoy_print_status(enum status_place place, const struct status_page *page)
+{
+    size_t count = 0;
+
+    if (place != STATUS_LAST_NOTES)
+        return;
+    for (const struct node *n = node_first(page->status, "hosts"); n; n = n->next) {
+        if (node_is_true(n, "knowsOneServer") && count++ < HOSTS_NAMED)
+            printf("%s%.*s", count == 1 ? "note: " : ", ", STR_ARG(node_text(n, "name")));
+    }
+    if (count > HOSTS_NAMED)
+        printf(" and %zu more hosts", count - HOSTS_NAMED);
+    if (count > 0)
+        printf(": no second server is known there: give the Envoy a name that leads to all "
+               "servers\n");
+}
+
+static void check_envoy(struct doctor *d)
+{
+    const struct local_envoy e = local_envoy_read(d->args, &d->arena);
+
+    if (e.version.n > 0)
+        doctor_report(d, DOCTOR_FINE, "envoy", "Envoy %.*s runs", STR_ARG(e.version));
+    if (e.is_certificate_valid)
+        doctor_report(d, DOCTOR_FINE, "envoy-certificate",
+                      "the host's certificate is valid until %s", str_cstr(e.certificate_end));
+    for (const struct local_envoy_problem *p = e.problems; p; p = p->next) {
+        doctor_report(d, DOCTOR_ERROR, "envoy-problem", "%.*s", STR_ARG(p->text));
+        doctor_remedy(d, "%.*s", STR_ARG(p->remedy));
+    }
+}
+
+const struct other_proxy envoy_proxy = {.name = "Envoy",
+                                        .version = "envoy",
+                                        .exists = local_envoy_exists,
+                                        .status = print_page,
+                                        .doctor = check_envoy};

@@ -4,7 +4,6 @@
 
 #include "cmd/modules/extensions/common/script_calls.h"
 #include "cmd/modules/extensions/documents/parts.h"
-#include "cmd/modules/extensions/documents/wasm.h"
 #include "mesh/kinds/protection.h"
 
 static bool names_port(const struct traffic_selector *match, uint32_t port)
@@ -136,12 +135,12 @@ static void check_clusters(struct world *w, const struct check *c, const struct 
 
 void extensions_check(struct world *w, const struct check *c, const struct object *o)
 {
-    const struct traffic_extension *t = o->spec;
-    const struct wasm_plugin *p = o->spec;
+    struct traffic_extension t;
 
-    check_clusters(w, c, o, o->meta.kind->id == KIND_WASM_PLUGIN ? NULL : t->lua);
-    if (o->meta.kind->id == KIND_WASM_PLUGIN)
-        check_matches(w, c, o, p->match, p->match_count, &p->module);
-    else
-        check_matches(w, c, o, t->match, t->match_count, t->wasm);
+    if (!is_extension(o))
+        return;
+    t = extension_of(o);
+    selectors_check(w, c, o);
+    check_clusters(w, c, o, t.lua);
+    check_matches(w, c, o, t.match, t.match_count, t.wasm);
 }

@@ -7,12 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cmd/modules/extensions/documents/filter_hooks.h"
 #include "cmd/modules/extensions/documents/parts.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/text.h"
-#include "mesh/catalog/catalog.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/kinds.h"
@@ -24,13 +22,8 @@
 /* A document that has code, of either kind. */
 struct candidate {
     const struct object *object;
-    const struct policy_target *target;
+    struct traffic_extension spec;
     enum extension_phase phase;
-    int32_t priority;
-    const struct traffic_selector *match;
-    size_t match_count;
-    const struct wasm_module *wasm; /* one of these two */
-    const struct lua_code *lua;
     struct extension *made; /* shared by all listeners; NULL until one needs it */
 };
 
@@ -54,33 +47,6 @@ static enum extension_phase phase_of(const struct object *o, enum plugin_phase p
     return extension_annotation_is_true(&o->meta, FIRST_ANNOTATION) ? EXTENSION_FIRST : phases[p];
 }
 
-static struct candidate candidate_of_extension(const struct object *o)
-{
-    const struct traffic_extension *t = o->spec;
-
-    return (struct candidate){.object = o,
-                              .target = &t->target,
-                              .phase = phase_of(o, t->phase),
-                              .priority = t->priority,
-                              .match = t->match,
-                              .match_count = t->match_count,
-                              .wasm = t->wasm,
-                              .lua = t->lua};
-}
-
-static struct candidate candidate_of_plugin(const struct object *o)
-{
-    const struct wasm_plugin *p = o->spec;
-
-    return (struct candidate){.object = o,
-                              .target = &p->target,
-                              .phase = phase_of(o, p->phase),
-                              .priority = p->priority,
-                              .match = p->match,
-                              .match_count = p->match_count,
-                              .wasm = &p->module};
-}
-
 /* By phase, then the higher priority, then "name.namespace", as in Istio. */
 static int compare_candidates(const void *x, const void *y)
 {
@@ -89,8 +55,8 @@ static int compare_candidates(const void *x, const void *y)
 
     if (a->phase != b->phase)
         return a->phase < b->phase ? -1 : 1;
-    if (a->priority != b->priority)
-        return a->priority > b->priority ? -1 : 1;
+    if (a->spec.priority != b->spec.priority)
+        return a->spec.priority > b->spec.priority ? -1 : 1;
     names = str_cmp(a->object->meta.name, b->object->meta.name);
     return names ? names : str_cmp(a->object->meta.ns, b->object->meta.ns);
 }
@@ -101,14 +67,15 @@ void *extensions_compile_begin(struct compiler *b)
 
     for (size_t i = 0; i < b->c->object_count; i++) {
         const struct object *o = b->c->objects[i];
-        bool is_extension = o->meta.kind->id == KIND_TRAFFIC_EXTENSION;
+        struct traffic_extension t;
 
-        if (!is_extension && o->meta.kind->id != KIND_WASM_PLUGIN)
+        if (!is_extension(o))
             continue;
+        t = extension_of(o);
         if (!all->items)
             all->items = ARENA_ARRAY(&b->tmp, b->c->object_count, struct candidate);
         NEXT_SLOT(all->items, all->count, b->c->object_count) =
-            is_extension ? candidate_of_extension(o) : candidate_of_plugin(o);
+            (struct candidate){o, t, phase_of(o, t.phase), NULL};
     }
     if (all->count > 1)
         qsort(all->items, all->count, sizeof(struct candidate), compare_candidates);
@@ -247,18 +214,18 @@ static struct extension *make_extension(const struct compiler *b, const struct c
 
     e->name = arena_printf(a, "%s %.*s/%.*s", m->kind->name, STR_ARG(m->ns), STR_ARG(m->name));
     e->phase = c->phase;
-    e->guards = extensions_filter_hooks.guards(c->object);
-    if (c->lua) {
+    e->guards = c->object->meta.kind->filter->guards(c->object);
+    if (c->spec.lua) {
         e->kind = EXTENSION_LUA;
-        e->code = arena_str(a, c->lua->code);
-    } else if (c->wasm) {
+        e->code = arena_str(a, c->spec.lua->code);
+    } else if (c->spec.wasm) {
         e->kind = EXTENSION_WASM;
-        e->failure = failures[c->wasm->fail];
-        fill_module(a, c->wasm, &e->module);
-        e->module.login = login_of(b, a, m->ns, c->wasm->secret);
+        e->failure = failures[c->spec.wasm->fail];
+        fill_module(a, c->spec.wasm, &e->module);
+        e->module.login = login_of(b, a, m->ns, c->spec.wasm->secret);
         e->module.is_network &= c->phase != EXTENSION_BACKGROUND;
         e->module.vm_config = arena_str(a, labels_get(&m->annotations, STR(VM_CONFIG_ANNOTATION)));
-        if (!c->wasm->config)
+        if (!c->spec.wasm->config)
             e->module.config =
                 arena_str(a, labels_get(&m->annotations, STR(PLUGIN_CONFIG_ANNOTATION)));
     }
@@ -280,8 +247,8 @@ static bool matches(const struct candidate *c, const struct local_service *s,
     if (mode == PLUGIN_SERVER)
         port = container_port_named(&s->labels, port == s->former_port ? s->port : port);
 
-    for (size_t i = 0; i < c->match_count; i++) {
-        const struct traffic_selector *m = &c->match[i];
+    for (size_t i = 0; i < c->spec.match_count; i++) {
+        const struct traffic_selector *m = &c->spec.match[i];
         bool found = m->ports_count == 0;
 
         for (size_t k = 0; k < m->ports_count && !found; k++)
@@ -290,7 +257,7 @@ static bool matches(const struct candidate *c, const struct local_service *s,
             (m->mode == PLUGIN_MODE_UNDEFINED || m->mode == PLUGIN_BOTH || m->mode == mode))
             return true;
     }
-    return c->match_count == 0;
+    return c->spec.match_count == 0;
 }
 
 /* `s`: NULL for callers that are no service. */
@@ -300,10 +267,10 @@ static bool selects_workload(const struct compiler *b, const struct candidate *c
     struct str ns = c->object->meta.ns;
 
     if (s)
-        return shared_port_is_target(b, ns, c->target, s);
-    return !policy_target_at(c->target, 0) &&
+        return shared_port_is_target(b, ns, &c->spec.target, s);
+    return !policy_target_at(&c->spec.target, 0) &&
            (str_eq(ns, b->c->root_namespace) || str_eq(ns, b->ns)) &&
-           labels_match(b->labels, &c->target->selector.labels);
+           labels_match(b->labels, &c->spec.target.selector.labels);
 }
 
 static bool applies_to(const struct compiler *b, const struct candidate *c,
@@ -318,9 +285,9 @@ static bool uses_peer_certificate(const struct candidate *c)
 {
     size_t at;
 
-    return c->lua && (str_find(c->lua->code, STR("PeerCertificate"), &at) ||
-                      str_find(c->lua->code, STR("SslConnection"), &at) ||
-                      str_find(c->lua->code, STR("loadstring"), &at));
+    return c->spec.lua && (str_find(c->spec.lua->code, STR("PeerCertificate"), &at) ||
+                           str_find(c->spec.lua->code, STR("SslConnection"), &at) ||
+                           str_find(c->spec.lua->code, STR("loadstring"), &at));
 }
 
 void extensions_compile_listener(void *state, struct compiler *b, const struct local_service *s,
@@ -330,7 +297,7 @@ void extensions_compile_listener(void *state, struct compiler *b, const struct l
 
     for (size_t i = 0; i < all->count; i++) {
         struct candidate *c = &all->items[i];
-        bool sees_bytes = c->wasm && c->wasm->type == PLUGIN_NETWORK;
+        bool sees_bytes = c->spec.wasm && c->spec.wasm->type == PLUGIN_NETWORK;
 
         if ((!listener_may_carry(l, false) && !sees_bytes && c->phase != EXTENSION_BACKGROUND) ||
             !(applies_to(b, c, s, l) ||

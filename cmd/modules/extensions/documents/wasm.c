@@ -6,7 +6,7 @@
 #include "mesh/kinds/check.h"
 #include "cmd/modules/extensions/common/script_calls.h"
 #include "mesh/expr/url.h"
-#include "cmd/modules/extensions/documents/filter_hooks.h"
+#include "cmd/modules/extensions/documents/parts.h"
 
 static bool is_url(struct str s, struct url *u, struct err *err)
 {

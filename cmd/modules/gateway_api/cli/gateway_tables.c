@@ -1,5 +1,6 @@
-#include "cmd/modules/gateway_api/cli/gateway_tables.h"
-
+/* How weft get shows the documents of the Kubernetes Gateway API. */
+#include "cmd/cli/call.h"
+#include "cmd/cli/module.h"
 #include "cmd/ctl/get.h"
 #include "mesh/kinds/kinds.h"
 
@@ -53,7 +54,7 @@ static void summarize(struct node *document, bool is_gateway, struct arena *a)
     node_set(document, STR("summary"), node_string(a, word));
 }
 
-const struct table_column *gateway_tables_prepare(struct node *root, struct arena *a)
+static const struct table_column *choose_columns(struct node *root, struct arena *a)
 {
     const struct node *items = node_get(root, STR("items"));
     size_t count = 0, routes = 0, gateways = 0, policies = 0;
@@ -83,3 +84,32 @@ const struct table_column *gateway_tables_prepare(struct node *root, struct aren
     }
     return NULL;
 }
+
+/* The command has found nothing. If it has asked for Istio's Gateways, it may mean the others. */
+static void note_other_gateways(const struct args *a)
+{
+    struct str rest = str_from(a->rest_count > 0 ? a->rest[0] : ""), word = rest;
+    struct buf path;
+    struct call c;
+
+    (void)str_cut(&rest, '/', &word);
+    if (kind_find_any(word) != kind_get(KIND_GATEWAY))
+        return;
+    call_init(&c, a);
+    buf_init(&path, GET_PATH_BYTES);
+    buf_adds(&path, "/v1/gtw?limit=1");
+    if (!args_has(a, "all-namespaces"))
+        get_add_query(&path, "namespace", str_from(args_text(a, "namespace", "default")));
+    if (node_first(call_try_json(&c, "GET", buf_str(&path)), "items"))
+        fprintf(stderr,
+                "weft: %.*s means Istio's kind; for the Gateways of the Gateway API, try: weft get "
+                "gtw\n",
+                STR_ARG(word));
+    buf_done(&path);
+    (void)call_done(&c, 0);
+}
+
+const struct cli_module gateway_api_cli = {
+    .columns = choose_columns,
+    .on_nothing_found = note_other_gateways,
+};

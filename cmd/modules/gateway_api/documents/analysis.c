@@ -1,9 +1,7 @@
 /* The verdicts of the derivation become findings at the user's documents. */
-#include "cmd/modules/gateway_api/documents/analysis.h"
-
 #include "cmd/modules/gateway_api/derive/sharing.h"
 #include "cmd/modules/gateway_api/derive/verdicts.h"
-#include "cmd/modules/gateway_api/documents/istio_conventions.h"
+#include "cmd/modules/gateway_api/documents/parts.h"
 #include "mesh/base/limits.h"
 #include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/virtual_service.h"
@@ -16,8 +14,9 @@ static const struct source *source_of(const struct derivation *d, const struct o
     return d ? derivation_source(d, o->meta.kind->id, o->meta.ns, o->meta.name) : NULL;
 }
 
-/* A mesh without these kinds keeps all names, and so can hold the output of weft convert. */
-void gateway_api_check_name(struct world *w, const struct check *c, const struct object *o)
+/* Refuse a document that has the name of a derived one. A mesh without these kinds keeps all names,
+ * and so can hold the output of weft convert. */
+static void check_name(struct world *w, const struct check *c, const struct object *o)
 {
     const struct derivation *d = w->index->derivation;
 
@@ -137,7 +136,7 @@ static struct str serving_hint(const struct object_meta *m, struct arena *a)
                         STR_ARG(m->ns), STR_ARG(m->name), STR_ARG(label));
 }
 
-void gateway_api_check_gateway(struct world *w, const struct check *c, const struct object *o)
+static void check_gateway(struct world *w, const struct check *c, const struct object *o)
 {
     const struct source *s = source_of(w->index->derivation, o);
     const struct gwapi_gateway *g = o->spec, *known = s ? s->object->spec : NULL;
@@ -281,7 +280,7 @@ static void warn_of_rival(struct world *w, const struct check *c, const struct s
         ->hint = STR("put all backends into one route, or give this one another listener");
 }
 
-void gateway_api_check_route(struct world *w, const struct check *c, const struct object *o)
+static void check_route(struct world *w, const struct check *c, const struct object *o)
 {
     const struct source *s = source_of(w->index->derivation, o);
     struct route_review review = {w, c, o, NULL};
@@ -363,14 +362,16 @@ static void check_borrower(const struct derivation *before, const struct derivat
     }
 }
 
+/* Check what a change does to the routes that it does not touch. */
 void gateway_api_check_change(struct world *w, const struct derivation *before, struct findings *f)
 {
     const struct derivation *after = w->index->derivation;
-    const struct object_list derived = derivation_documents(after);
     struct check cause = {.f = f};
     bool has_only_routes = true;
     const struct source *s;
 
+    if (before == after)
+        return;
     for (size_t i = 0; i < w->touched->count; i++) {
         const struct object_meta *m = &w->touched->items[i]->meta;
 
@@ -395,8 +396,8 @@ void gateway_api_check_change(struct world *w, const struct derivation *before, 
             check_bystander(w, before, &cause, s->object);
     }
     /* Such a document can only be stored while the mesh has none of these kinds. */
-    for (size_t i = 0; !derivation_source_at(before, 0) && i < derived.count; i++) {
-        const struct object_meta *m = &derived.items[i]->meta;
+    for (size_t i = 0; !derivation_source_at(before, 0) && i < after->documents.count; i++) {
+        const struct object_meta *m = &after->documents.items[i]->meta;
 
         if (multimap_get(&w->index->by_name, object_label(&w->scratch, m)).count > 1)
             FAIL(&cause, NULL, FIND_CONFLICT,
@@ -404,4 +405,22 @@ void gateway_api_check_change(struct world *w, const struct derivation *before, 
                  m->kind->name, STR_ARG(m->name), STR_ARG(m->ns))
                 ->hint = STR("delete it first, or together with this");
     }
+    backend_tls_check_change(w, before, f);
+}
+
+void gateway_api_check(struct world *w, const struct check *c, const struct object *o)
+{
+    const enum kind_id kind = o->meta.kind->id;
+
+    if (kind == KIND_KUBERNETES_GATEWAY) {
+        check_gateway(w, c, o);
+        istio_conventions_check_labels(w, c, o);
+    }
+    if (kind == KIND_KUBERNETES_GATEWAY || kind == KIND_BACKEND_TLS_POLICY)
+        backend_tls_check(w, c, o);
+    if (kind_is_route(kind))
+        check_route(w, c, o);
+    if (kind == KIND_GATEWAY || kind == KIND_VIRTUAL_SERVICE || kind == KIND_DESTINATION_RULE ||
+        kind == KIND_CREDENTIAL)
+        check_name(w, c, o);
 }

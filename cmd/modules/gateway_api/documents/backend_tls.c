@@ -1,7 +1,7 @@
-#include "cmd/modules/gateway_api/documents/backend_tls.h"
-
+/* Findings about BackendTLSPolicies, and about the client certificates of Gateways. */
 #include "cmd/modules/gateway_api/derive/backend_tls.h"
 #include "cmd/modules/gateway_api/derive/references.h"
+#include "cmd/modules/gateway_api/documents/parts.h"
 #include "mesh/kinds/destination_rule.h"
 
 static void warn_of_flaw(const struct check *c, const struct backend_tls_verdict *v)

@@ -1,7 +1,7 @@
-#include "cmd/modules/gateway_api/documents/istio_conventions.h"
-
+/* What Istio reads into documents of the Kubernetes Gateway API: ServiceEntries as parents, and the
+ * labels of a Gateway. The decoder does not refuse these, so a stored document always loads. */
 #include "cmd/modules/gateway_api/derive/references.h"
-#include "mesh/catalog/parts.h"
+#include "cmd/modules/gateway_api/documents/parts.h"
 
 #define NETWORK_PORT_LABEL "networking.istio.io/gatewayPort"
 #define NETWORK_PORT       "15443"

@@ -1,12 +1,7 @@
 /* The kinds of the Kubernetes Gateway API. They are stored as they were written, and Istio's
  * Gateways, VirtualServices and DestinationRules are derived from them. Agents get only those. */
-#include "mesh/kinds/module.h"
-
 #include "cmd/modules/gateway_api/derive/derive.h"
-#include "cmd/modules/gateway_api/documents/analysis.h"
-#include "cmd/modules/gateway_api/documents/backend_tls.h"
-#include "cmd/modules/gateway_api/documents/istio_conventions.h"
-#include "cmd/modules/gateway_api/documents/routes.h"
+#include "cmd/modules/gateway_api/documents/parts.h"
 
 /* clang-format off */
 #define GATEWAY_API GWAPI_GROUP, {"v1", "v1beta1", "v1alpha3", "v1alpha2"}
@@ -47,36 +42,11 @@ static const struct kind kinds[] = {
 };
 /* clang-format on */
 
-static void check(struct world *w, const struct check *c, const struct object *o)
-{
-    const enum kind_id kind = o->meta.kind->id;
-
-    if (kind == KIND_KUBERNETES_GATEWAY) {
-        gateway_api_check_gateway(w, c, o);
-        istio_conventions_check_labels(w, c, o);
-    }
-    if (kind == KIND_KUBERNETES_GATEWAY || kind == KIND_BACKEND_TLS_POLICY)
-        backend_tls_check(w, c, o);
-    if (kind_is_route(kind))
-        gateway_api_check_route(w, c, o);
-    if (kind == KIND_GATEWAY || kind == KIND_VIRTUAL_SERVICE || kind == KIND_DESTINATION_RULE ||
-        kind == KIND_CREDENTIAL)
-        gateway_api_check_name(w, c, o);
-}
-
-static void check_change(struct world *w, const struct derivation *before, struct findings *f)
-{
-    if (before == w->index->derivation)
-        return;
-    gateway_api_check_change(w, before, f);
-    backend_tls_check_change(w, before, f);
-}
-
 const struct document_module gateway_api_documents = {
     .kinds = kinds,
     .kind_count = COUNT(kinds),
     .derivation = &derive_hooks,
-    .check = check,
-    .check_change = check_change,
+    .check = gateway_api_check,
+    .check_change = gateway_api_check_change,
     .check_selector = istio_conventions_check_selector,
 };

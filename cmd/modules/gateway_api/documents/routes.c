@@ -1,7 +1,6 @@
-#include "cmd/modules/gateway_api/documents/routes.h"
-
+/* What the core asks about routes. */
 #include "cmd/modules/gateway_api/derive/parts.h"
-#include "cmd/modules/gateway_api/documents/analysis.h"
+#include "cmd/modules/gateway_api/documents/parts.h"
 #include "mesh/analysis/request_sets.h"
 
 static size_t list_hosts(const struct object *o, const struct str **out)

@@ -128,27 +128,22 @@ static int print_entries(const struct args *a, struct call *c)
 
 static int export_run(const struct args *a)
 {
-    struct buf path;
+    const char *ns = args_text(a, "namespace", NULL);
     struct call c;
     int code;
 
     if (args_has(a, "roots") && args_refuse(a, "namespace failover", "with --roots"))
         return EXIT_USAGE;
     call_init(&c, a);
-    buf_init(&path, 4096);
-    buf_adds(&path, "/v1/export/istio");
-    if (args_has(a, "namespace")) {
-        buf_adds(&path, "?namespace=");
-        call_escape(&path, str_from(args_text(a, "namespace", NULL)));
-    }
-    code = call_ask(&c, "GET", buf_str(&path), "application/json", "application/json", STR_NONE);
+    code = call_ask_json(&c, "GET",
+                         arena_printf(&c.arena, "/v1/export/istio%s%s", ns ? "?namespace=" : "",
+                                      call_escaped(&c.arena, str_from(ns))));
     if (code < 0 && (!node_get(c.root, STR("items")) || !node_get(c.root, STR("problems")))) {
         fprintf(stderr, "weft: the server's response is not an export\n");
         code = EXIT_UNREACHABLE;
     }
     if (code < 0)
         code = args_has(a, "roots") ? print_roots(a, &c) : print_entries(a, &c);
-    buf_done(&path);
     return call_done(&c, code);
 }
 

@@ -57,13 +57,8 @@ static struct str shown(struct flow *f, struct str text)
 
 static void add_field(struct flow *f, struct str *form, const char *name, struct str value)
 {
-    struct buf escaped;
-
-    buf_init(&escaped, LIMIT_API_BODY_BYTES);
-    call_escape(&escaped, value);
-    *form = arena_printf(f->arena, "%.*s%s%s=%.*s", STR_ARG(*form), form->n ? "&" : "", name,
-                         STR_ARG(buf_str(&escaped)));
-    buf_done(&escaped);
+    *form = arena_printf(f->arena, "%.*s%s%s=%s", STR_ARG(*form), form->n ? "&" : "", name,
+                         call_escaped(f->arena, value));
 }
 
 static struct str form_of_client(struct flow *f, bool with_secret)

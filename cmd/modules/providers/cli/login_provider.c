@@ -97,7 +97,7 @@ static int choose_provider(const struct node *list, struct str name, struct aren
 
 static int ask_person(struct call *c, struct context *mesh, struct login_flow *flow)
 {
-    int code = call_ask(c, "GET", STR("/v1/login"), JSON, JSON, STR_NONE);
+    int code = call_ask_json(c, "GET", STR("/v1/login"));
     struct err err;
 
     if (code >= 0)

@@ -1,12 +1,14 @@
-/* weft address and weft provider check. */
-#include "cmd/modules/providers/cli/provider.h"
-
+/* Lets weft join and weft login use the token of an identity provider. weft address prints what
+ * they need, and weft provider check judges such a token. */
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
+#include "cmd/host/join.h"
 #include "cmd/modules/providers/cli/id_token.h"
+#include "cmd/modules/providers/cli/login_provider.h"
 #include "mesh/base/limits.h"
 
 #define JSON         "application/json"
@@ -91,22 +93,19 @@ static void print_check(const struct node *root)
 static int ask(struct call *c, struct str token)
 {
     const int64_t until_ms = screen_now_ms() + KEYS_WAIT_MS;
-    struct buf path, body;
+    const struct str path = arena_printf(&c->arena, "/v1/providers/%s/check",
+                                         call_escaped(&c->arena, str_from(c->args->rest[0])));
+    struct buf body;
     struct json_writer w = json_writer(&body);
     int code;
 
-    buf_init(&path, LIMIT_API_BODY_BYTES);
-    buf_adds(&path, "/v1/providers/");
-    call_escape(&path, str_from(c->args->rest[0]));
-    buf_adds(&path, "/check");
     buf_init(&body, LIMIT_API_BODY_BYTES);
     json_object(&w, NULL);
     json_str(&w, "idToken", token);
     json_end(&w);
-    while ((code = call_ask(c, "POST", buf_str(&path), JSON, JSON, buf_str(&body))) < 0 &&
+    while ((code = call_ask(c, "POST", path, JSON, JSON, buf_str(&body))) < 0 &&
            node_is_true(c->root, "awaitsKeys") && screen_now_ms() < until_ms)
         (void)sleep(1);
-    buf_done(&path);
     id_token_done(&body);
     return code;
 }
@@ -138,7 +137,7 @@ static int check_run(const struct args *a)
 static const struct flag address_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
 static const struct flag check_flags[] = {ID_TOKEN_FLAGS, JSON_FLAG, CALL_SOCKET_FLAG};
 
-const struct command provider_commands[] = {
+static const struct command provider_commands[] = {
     {"address", "", "Print the address of the mesh, for weft join and weft login by a provider.",
      "It has the servers' addresses and the hash of the root's key, and is no secret. It changes\n"
      "with weft ca rotate --root; the previous one works until the next such rotation.",
@@ -151,4 +150,46 @@ const struct command provider_commands[] = {
      "from and maxHosts, and claims that only UserInfo has, are not considered.\n\n"
      "  weft provider check aws --id-token-file token.jwt",
      check_flags, COUNT(check_flags), 1, 1, check_run},
+};
+
+static int join_by_id_token(const struct args *a)
+{
+    if (args_has(a, "provider") != id_token_is_given(a))
+        return command_usage_error(
+            "--provider goes together with --id-token-command or --id-token-file");
+    if (!args_has(a, "provider"))
+        return -1;
+    if (args_has(a, "bundle") && args_refuse(a, "provider", "with --bundle"))
+        return EXIT_USAGE;
+    return join_by_provider(a, args_text(a, "provider", NULL), id_token_read);
+}
+
+static const struct flag join_flags[] = {
+    {"provider", 0, FLAG_TEXT, "NAME",
+     "Join with a token of this IdentityProvider, at the address of the mesh."},
+    ID_TOKEN_FLAGS,
+};
+
+static const struct flag login_flags[] = {
+    {"provider", 0, FLAG_TEXT, "NAME",
+     "The IdentityProvider (default: the only one with a login)."},
+    {"device", 0, FLAG_SWITCH, NULL, "Log in with a code, in a browser on any machine."},
+    {"port", 0, FLAG_TEXT, "PORT",
+     "The port to which the browser returns (default: as the provider says)."},
+    {"token-only", 0, FLAG_SWITCH, NULL, "Print the credential for $WEFT_TOKEN, and save nothing."},
+    ID_TOKEN_FLAGS,
+};
+
+static const struct command_addition additions[] = {
+    {"join", join_flags, COUNT(join_flags), "bundle", join_by_id_token},
+    {"login", login_flags, COUNT(login_flags), "server", login_provider_run},
+    {0},
+};
+
+const struct cli_module providers_cli = {
+    .commands = provider_commands,
+    .command_count = COUNT(provider_commands),
+    .follows = "context use",
+    .group = "operators",
+    .additions = additions,
 };

@@ -1,6 +1,7 @@
-/* weft publish: its flags, its output, its question, and the list of sites. */
+/* weft publish: serves a service as an HTTPS site, and lists the sites. */
 #include <stdio.h>
 
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/table.h"
 #include "cmd/ctl/change_print.h"
@@ -175,7 +176,7 @@ static const struct flag publish_flags[] = {
     CALL_SOCKET_FLAG,
 };
 
-const struct command publish_command = {
+static const struct command publish_command = {
     "publish", "[HOST...] [flags]", "Serve a service as an HTTPS site, or list the sites.",
     "Writes a Gateway, a VirtualService and a Credential whose certificate is ordered by ACME, "
     "which accepts the authority's terms of service. Port 80 redirects to HTTPS. The command "
@@ -198,3 +199,10 @@ const struct command publish_command = {
     "  weft publish",
     publish_flags, COUNT(publish_flags), 0, ARGS_MAX, publish_run};
 /* clang-format on */
+
+const struct cli_module sites_cli = {
+    .commands = &publish_command,
+    .command_count = 1,
+    .follows = "revert",
+    .group = "changes",
+};

@@ -469,8 +469,7 @@ static int remove_site(struct publication *p)
     buf_adds(&path, p->options->is_dry_run ? "&dryRun&diff" : "");
     buf_adds(&path, p->options->wait_ms ? "&hosts=away" : "");
     if (code < 0)
-        code = call_ask(&p->call, "DELETE", buf_str(&path), "application/json", "application/json",
-                        STR_NONE);
+        code = call_ask_json(&p->call, "DELETE", buf_str(&path));
     if (code < 0) {
         p->front->show_change(&p->call, NULL);
         code = change_check_hold(p->user, p->call.root);

@@ -180,7 +180,7 @@ static int order(struct site_wait *w)
                    "its certificate is not from ACME; replace it with weft credential create");
     if (w->has_ordered || !node_is_true(w->site, "certificate.acme"))
         return NEXT_STEP;
-    if (call_send(&w->call, "POST", path, "application/json", "application/json", STR_NONE, &err))
+    if (call_send_json(&w->call, "POST", path, &err))
         return say(w, REPEAT, "%s", err.text);
     w->has_ordered = w->call.status < 500;
     if (renews && w->has_ordered && w->call.status >= 300)
@@ -301,21 +301,12 @@ static unsigned probe(struct site_wait *w, const struct node *gateway, struct st
 static const struct node *find_record(struct site_wait *w, unsigned status)
 {
     const struct node *found = NULL;
-    struct buf query;
-    struct json_writer json = json_writer(&query);
-    struct err ignored;
-    int rc;
+    struct json_writer *json = call_object(&w->call);
 
-    buf_init(&query, LIMIT_OBJECT_BYTES);
-    json_object(&json, NULL);
-    json_cstr(&json, "method", "HEAD");
-    json_strf(&json, "status", "%u", status);
-    json_int(&json, "limit", 2);
-    json_end(&json);
-    rc = call_send(&w->call, "POST", STR("/v1/requests"), "application/json", "application/json",
-                   buf_str(&query), &ignored);
-    buf_done(&query);
-    if (rc || w->call.status != 200)
+    json_cstr(json, "method", "HEAD");
+    json_strf(json, "status", "%u", status);
+    json_int(json, "limit", 2);
+    if (!call_try_json(&w->call, "POST", STR("/v1/requests")))
         return NULL;
     for (const struct node *n = node_first(w->call.root, "items"); n; n = n->next) {
         bool is_by_agent = !node_is_true(n, "allowed") || !str_eq(node_text(n, "flags"), STR("-"));
@@ -399,13 +390,10 @@ static int check_backends(struct site_wait *w)
 
 void publish_confirm(struct call *call, const struct site_change *c)
 {
-    struct err ignored; /* the watch ends with its server */
-
-    if (c->is_watched &&
-        call_send(call, "POST",
-                  arena_printf(&call->arena, "/v1/revisions/%lld/confirm", (long long)c->revision),
-                  "application/json", NULL, STR_NONE, &ignored))
-        return;
+    if (c->is_watched) /* a failure does not matter: the watch ends with its server */
+        (void)call_try_json(
+            call, "POST",
+            arena_printf(&call->arena, "/v1/revisions/%lld/confirm", (long long)c->revision));
 }
 
 /* What has answered may be the site after an undo. */

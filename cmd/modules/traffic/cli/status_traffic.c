@@ -1,7 +1,9 @@
-#include "cmd/modules/traffic/cli/status_traffic.h"
-
+/* weft top (top.c), and the findings about the traffic in weft status. Only causes are listed; each
+ * names the services that it affects. docs/reference/http-api.md has the members of a finding. */
 #include <stdio.h>
 
+#include "cmd/cli/call.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/diagnose/requests.h"
 #include "cmd/modules/traffic/cli/call_figures.h"
@@ -14,6 +16,7 @@
 #define CALLERS      8u   /* further causes whose destinations are shown */
 #define USUAL_S      3600 /* what is usual was seen in so long before a finding began */
 #define STEP_S       10   /* of the server's history, to which it widens a range */
+#define FINDINGS     8u   /* active ones on a terminal; half as many that have ended */
 
 static bool is_cause(const struct node *finding)
 {
@@ -93,7 +96,8 @@ static void print_beginning(const char *label, const struct node *finding)
     putchar('\n');
 }
 
-void status_print_lead(const struct node *finding)
+/* Print the labelled lines that follow the verdict and its remedy: figures, beginning, victims. */
+static void status_print_lead(const struct node *finding)
 {
     if (!str_eq(node_text(finding, "summary"), node_text(finding, "text"))) {
         printf("seen        ");
@@ -105,43 +109,6 @@ void status_print_lead(const struct node *finding)
     print_victims("affects     ", finding);
 }
 
-static void print_finding(const struct status_page *s, const struct node *n)
-{
-    bool is_active = node_is_true(n, "active");
-
-    if (!is_active)
-        printf("note: from %.*s to %.*s: ", STR_ARG(node_text(n, "since")),
-               STR_ARG(node_text(n, "until")));
-    screen_print(node_text(n, "text"));
-    putchar('\n');
-    if (is_active) {
-        printf("  ");
-        screen_print(node_text(n, "remedy"));
-        putchar('\n');
-        print_instances("  also ", n);
-    }
-    if (is_active || node_get(n, STR("change")) || node_get(n, STR("instanceChange")))
-        print_beginning("  it began at ", n);
-    print_victims(is_active ? "  it affects " : "  it affected ", n);
-    if (s)
-        status_print_destinations(s, "  it calls", n);
-}
-
-void status_print_findings(const struct status_page *s, const char *heading,
-                           const struct node *list, const struct node *shown, size_t room)
-{
-    size_t count = 0;
-
-    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
-        if (n == shown || !is_cause(n) || count++ >= room)
-            continue;
-        printf("%s", count == 1 ? heading : "");
-        print_finding(count <= CALLERS ? s : NULL, n);
-    }
-    if (count > room)
-        printf("and %zu more: weft console, or weft status -o json\n", count - room);
-}
-
 static size_t count_causes(const struct node *list)
 {
     size_t count = 0;
@@ -151,7 +118,8 @@ static size_t count_causes(const struct node *list)
     return count;
 }
 
-void status_print_traffic(const struct node *status)
+/* Print the inventory's line about the traffic. */
+static void status_print_traffic(const struct node *status)
 {
     const struct node *active = node_get(status, STR("traffic")),
                       *ended = node_get(status, STR("trafficEnded"));
@@ -182,12 +150,8 @@ static const struct node *fetch_counts(struct call *c, const char *query, struct
 {
     struct str path = arena_printf(&c->arena, "/v1/traffic/counts?%s=%.*s&%.*s", query,
                                    STR_ARG(name), STR_ARG(range));
-    struct err err;
 
-    if (call_send(c, "GET", path, "application/json", "application/json", STR_NONE, &err) ||
-        c->status >= 300)
-        return NULL;
-    return node_get(c->root, STR("rows"));
+    return node_get(call_try_json(c, "GET", path), STR("rows"));
 }
 
 static const struct node *find_row(const struct node *rows, const struct node *service)
@@ -292,8 +256,10 @@ static struct str find_shared_host(const struct node *status, struct str service
     return STR_NONE;
 }
 
-void status_print_destinations(const struct status_page *s, const char *label,
-                               const struct node *finding)
+/* Ask the server what the finding's service calls, and print how these calls fare. If the server
+ * cannot tell, nothing is printed. */
+static void status_print_destinations(const struct status_page *s, const char *label,
+                                      const struct node *finding)
 {
     static const char query[] = "by=service&caller";
     const struct node *service = node_get(finding, STR("service")), *now;
@@ -330,7 +296,9 @@ void status_print_destinations(const struct status_page *s, const char *label,
 
 /* ---- --since ---- */
 
-int status_add_earlier(struct call *status, int64_t since_ms)
+/* Replace the ended findings of a status by all since a time of the wall clock. Returns -1, or an
+ * exit code after it has printed an error. */
+static int status_add_earlier(struct call *status, int64_t since_ms)
 {
     struct arena *a = &status->arena;
     struct node *root = node_new(a, NODE_MAP), *ended = node_new(a, NODE_LIST);
@@ -339,9 +307,8 @@ int status_add_earlier(struct call *status, int64_t since_ms)
 
     call_init(&c, status->args);
     c.socket = status->socket;
-    code = call_ask(&c, "GET",
-                    arena_printf(a, "/v1/traffic/findings?from=%lld", (long long)(since_ms / 1000)),
-                    "application/json", NULL, STR_NONE);
+    code = call_ask_json(
+        &c, "GET", arena_printf(a, "/v1/traffic/findings?from=%lld", (long long)(since_ms / 1000)));
     if (code >= 0)
         return call_done(&c, code);
     for (const struct node *n = node_first(c.root, "items"); n; n = n->next) {
@@ -357,3 +324,71 @@ int status_add_earlier(struct call *status, int64_t since_ms)
     status->root = root;
     return call_done(&c, -1);
 }
+
+/* ---- the page ---- */
+
+static void print_finding(const struct status_page *s, const struct node *n)
+{
+    bool is_active = node_is_true(n, "active");
+
+    if (!is_active)
+        printf("note: from %.*s to %.*s: ", STR_ARG(node_text(n, "since")),
+               STR_ARG(node_text(n, "until")));
+    screen_print(node_text(n, "text"));
+    putchar('\n');
+    if (is_active) {
+        printf("  ");
+        screen_print(node_text(n, "remedy"));
+        putchar('\n');
+        print_instances("  also ", n);
+    }
+    if (is_active || node_get(n, STR("change")) || node_get(n, STR("instanceChange")))
+        print_beginning("  it began at ", n);
+    print_victims(is_active ? "  it affects " : "  it affected ", n);
+    if (s)
+        status_print_destinations(s, "  it calls", n);
+}
+
+/* Print at most `room` causes of a list, which may be NULL, except `shown`. `heading` precedes the
+ * first. With `s`, each is followed by what it calls. */
+static void status_print_findings(const struct status_page *s, const char *heading,
+                                  const struct node *list, const struct node *shown, size_t room)
+{
+    size_t count = 0;
+
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        if (n == shown || !is_cause(n) || count++ >= room)
+            continue;
+        printf("%s", count == 1 ? heading : "");
+        print_finding(count <= CALLERS ? s : NULL, n);
+    }
+    if (count > room)
+        printf("and %zu more: weft console, or weft status -o json\n", count - room);
+}
+
+static void print_status(enum status_place place, const struct status_page *page)
+{
+    if (place == STATUS_VERDICT) {
+        status_print_lead(page->lead);
+        status_print_destinations(page, "it calls", page->lead);
+    } else if (place == STATUS_PROBLEMS) {
+        status_print_findings(page, "\nTraffic:\n", node_get(page->status, STR("traffic")),
+                              page->lead, screen_lines() == SIZE_MAX ? SIZE_MAX : FINDINGS);
+    } else if (place == STATUS_INVENTORY) {
+        status_print_traffic(page->status);
+    } else if (place == STATUS_FIRST_NOTES) {
+        status_print_findings(NULL, "", node_get(page->status, STR("trafficEnded")), NULL,
+                              args_has(page->args, "since") ? SIZE_MAX : FINDINGS / 2);
+    }
+}
+
+extern const struct command top_command;
+
+const struct cli_module traffic_cli = {
+    .commands = &top_command,
+    .command_count = 1,
+    .follows = "tap",
+    .group = "diagnosis",
+    .add_history = status_add_earlier,
+    .print_status = print_status,
+};

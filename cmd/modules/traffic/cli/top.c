@@ -399,16 +399,10 @@ static int show_paths(struct requests *r, bool is_json)
 
 /* ---- the command ---- */
 
-static bool read_flags(const struct args *a, int64_t *interval_ms, uint64_t *left, bool *is_json)
+static bool read_flags(const struct args *a, int64_t *interval_ms, uint64_t *left)
 {
-    struct str form = str_from(args_text(a, "output", "table"));
     int64_t ns;
 
-    *is_json = str_eq(form, STR("json"));
-    if (!*is_json && !str_eq(form, STR("table"))) {
-        fprintf(stderr, "weft: --output %.*s: write table or json\n", STR_ARG(form));
-        return false;
-    }
     if (args_has(a, "count") &&
         !str_uint(str_from(args_text(a, "count", "")), 1, UINT32_MAX, left)) {
         fprintf(stderr, "weft: --count: write a number from 1 on\n");
@@ -430,11 +424,12 @@ static int top_run(const struct args *a)
     struct call calls[2], *now = &calls[0], *before = NULL;
     int64_t interval_ms = INTERVAL_MS, asked_ms = 0, last_ms;
     uint64_t left = UINT64_MAX;
-    bool is_json, is_first = true;
+    const bool is_json = output_is_json(a);
+    bool is_first = true;
     struct requests r;
     int code;
 
-    if (!read_flags(a, &interval_ms, &left, &is_json) || !requests_init(&r, a))
+    if (!read_flags(a, &interval_ms, &left) || !requests_init(&r, a))
         return EXIT_USAGE;
     if (args_has(a, "paths"))
         return show_paths(&r, is_json);

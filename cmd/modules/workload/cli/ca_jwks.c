@@ -4,9 +4,11 @@
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
+#include "cmd/modules/workload/agent/jwts.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/file.h"
 
@@ -120,7 +122,7 @@ static int ask(struct call *c, const struct change *change)
 {
     struct str path = change ? arena_printf(&c->arena, PATH "/%s", change->flag) : STR(PATH);
 
-    return call_ask(c, change ? "POST" : "GET", path, "application/json", NULL, STR_NONE);
+    return call_ask_json(c, change ? "POST" : "GET", path);
 }
 
 /* A server that has just got the setting is still making its first key. */
@@ -188,7 +190,7 @@ static const struct flag jwks_flags[] = {
     CALL_SOCKET_FLAG,
 };
 
-const struct command ca_jwks_command = {
+static const struct command ca_jwks_command = {
     "ca jwks",
     "[flags]",
     "Show, publish or replace the keys that sign the JWTs of services.",
@@ -200,3 +202,11 @@ const struct command ca_jwks_command = {
     0,
     0,
     jwks_run};
+
+const struct cli_module workload_cli = {
+    .commands = &ca_jwks_command,
+    .command_count = 1,
+    .follows = "ca online",
+    .group = "ca",
+    .credentials_folder = JWTS_FOLDER,
+};

@@ -1,7 +1,6 @@
 /* /v1/hosts/{host}/drain and undrain. The writer asks the server with the host's session whether
  * the agent can be drained, writes the audit row, and then has that server send the command.
  * Also /v1/agent/drain/preview, for a drain that is begun on the host. */
-#include "cmd/common/drain_reason.h"
 #include "cmd/common/drain_warning.h"
 #include "cmd/server/api/routes/drain_effects.h"
 #include "cmd/server/api/routes/routes.h"

@@ -1,7 +1,7 @@
 /* The documents of a site, and the requests that are refused. */
 #include "cmd/modules/sites/plan/plan.h"
 
-#include "cmd/cli/command.h"
+#include "cmd/cli/module.h"
 #include "cmd/modules/sites/plan/input.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
@@ -74,7 +74,7 @@ static struct site_facts facts_of(struct arena *a, const char *gateways)
                                NULL, list, a};
 }
 
-extern const struct command publish_command;
+extern const struct cli_module sites_cli;
 
 static int run(struct arena *a, const struct site_facts *facts, struct str line,
                struct site_plan *plan, struct err *err)
@@ -87,7 +87,7 @@ static int run(struct arena *a, const struct site_facts *facts, struct str line,
 
     while (str_next(&line, ' ', &word))
         argv[count++] = (char *)(uintptr_t)arena_str(a, word).p;
-    CHECK_INT(args_parse(&publish_command, count, argv, &args, err), 0);
+    CHECK_INT(args_parse(sites_cli.commands, count, argv, &args, err), 0);
     for (size_t i = 0; i < args.rest_count; i++) {
         if (site_read_host(str_from(args.rest[i]), a, &host, err))
             return -1;
