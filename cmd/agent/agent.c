@@ -567,11 +567,36 @@ static bool has_certificate(struct agent *a, struct str identity)
     return a->parts.certs && certs_has(a->parts.certs, identity);
 }
 
+static int open_modules(struct agent *a, enum module_stage stage, struct err *err)
+{
+    for (struct module_slot *m = a->state.modules; m->hooks; m++) {
+        if (m->hooks->stage != stage || (m->hooks->needs_server && a->standalone))
+            continue;
+        m->self = m->hooks->open(&a->parts, err);
+        if (!m->self)
+            return -1;
+    }
+    return 0;
+}
+
+void agent_close_modules(struct agent *a, enum module_stage stage)
+{
+    for (size_t i = AGENT_MODULES_MAX; i-- > 0;) {
+        struct module_slot *m = &a->state.modules[i];
+        void *self = m->self;
+
+        if (!self || m->hooks->stage != stage)
+            continue;
+        m->self = NULL;
+        m->hooks->close(self);
+    }
+}
+
 static int open_health(struct agent *a, struct err *err)
 {
     a->parts.drains = drains_new(&a->state);
     a->parts.health = health_new(&a->state, a->parts.drains);
-    return agent_modules_open(a, MODULE_WITH_HEALTH, err);
+    return open_modules(a, MODULE_WITH_HEALTH, err);
 }
 
 static int open_member(struct agent *a, struct err *err)
@@ -583,7 +608,7 @@ static int open_member(struct agent *a, struct err *err)
     a->state.default_caller = default_caller_new(&a->state);
     a->state.coverage = coverage_new(&a->state, is_at_sshd);
     a->state.transition = transition_new(&a->state, is_at_sshd, has_certificate);
-    if (agent_modules_open(a, MODULE_WITH_AGENT, err) || agent_read_services(a, err) ||
+    if (open_modules(a, MODULE_WITH_AGENT, err) || agent_read_services(a, err) ||
         handover_take(a->handover, err) || open_proxy(a, err))
         return -1;
     a->parts.certs = certs_new(&a->state, err);
@@ -612,7 +637,7 @@ static int open_member(struct agent *a, struct err *err)
     }
     if (!handover_is_taking(a->handover)) /* else catch_up() stores the states */
         health_follow(a->parts.health);
-    if (open_link(a, err) || agent_modules_open(a, MODULE_WITH_LINK, err))
+    if (open_link(a, err) || open_modules(a, MODULE_WITH_LINK, err))
         return -1;
     agent_tell_modules(&a->state, MODULE_STARTED);
     return 0;
@@ -621,7 +646,7 @@ static int open_member(struct agent *a, struct err *err)
 static int open_standalone(struct agent *a, struct err *err)
 {
     a->standalone = standalone_new(a, err);
-    if (!a->standalone || agent_init_self(a, err) || agent_modules_open(a, MODULE_WITH_AGENT, err) ||
+    if (!a->standalone || agent_init_self(a, err) || open_modules(a, MODULE_WITH_AGENT, err) ||
         handover_take(a->handover, err) || open_proxy(a, err) || open_host(a, err) || open_health(a, err))
         return -1;
     return standalone_start(a->standalone, err);
@@ -630,7 +655,10 @@ static int open_standalone(struct agent *a, struct err *err)
 static int open_parts(struct agent *a, struct err *err)
 {
     agent_loop_init(a);
-    agent_modules_init(a);
+    for (size_t i = 0; agent_modules[i]; i++) {
+        assert(i < AGENT_MODULES_MAX);
+        a->state.modules[i].hooks = agent_modules[i];
+    }
     a->parts.groups = groups_new(&a->state);
     a->state.moves = moves_new(&a->state);
     if (a->state.settings.capture)
@@ -677,11 +705,11 @@ static void close_parts(struct agent *a)
     handover_free(a->handover);
     inherit_done(&a->state.inherited);
     admin_free(a->parts.admin);
-    agent_modules_close(a, MODULE_WITH_LINK);
+    agent_close_modules(a, MODULE_WITH_LINK);
     outbound_free(a->parts.outbound);
     a->parts.outbound = NULL;
-    agent_modules_close(a, MODULE_WITH_HEALTH);
-    agent_modules_close(a, MODULE_WITH_AGENT);
+    agent_close_modules(a, MODULE_WITH_HEALTH);
+    agent_close_modules(a, MODULE_WITH_AGENT);
     health_free(a->parts.health);
     a->parts.health = NULL;
     drains_free(a->parts.drains);
@@ -852,7 +880,6 @@ static void free_agent(struct agent *a)
         state_dir_free(a->state.files);
         loop_free(a->state.loop);
     }
-    mem_free(a->state.modules);
     agent_member_done(&a->state.member);
     agent_settings_done(&a->state.settings);
     deputy_stop();

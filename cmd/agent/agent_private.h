@@ -7,7 +7,6 @@
  *     standalone.c     reads the configuration from a folder instead of a server
  *     agent_commit.c   applies commits
  *     agent_host.c     describes this host to the compiler, and applies capture rules and names
- *     agent_modules.c  opens and closes the modules
  */
 #pragma once
 
@@ -82,6 +81,7 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
 /* Report readiness once traffic is captured. If the rules are refused, that is logged, and the
  * agent serves anyway. */
 void agent_note_ready(struct agent *a);
+void agent_close_modules(struct agent *a, enum module_stage stage);
 /* Pass the listings of `held` to the DNS server and the modules. */
 void agent_follow_listings(struct agent *a);
 /* Read the catalog again if it is old, and discard the findings. */
@@ -167,12 +167,6 @@ bool agent_is_capture_due(const struct agent *a);
 /* Apply a new snapshot to capture and names. A failure does not reject the commit: the proxy
  * serves, and the periodic check tries again. */
 void agent_apply_host(struct agent *a);
-
-/* ---- agent_modules.c ---- */
-
-void agent_modules_init(struct agent *a);
-int agent_modules_open(struct agent *a, enum module_stage stage, struct err *err);
-void agent_modules_close(struct agent *a, enum module_stage stage);
 
 /* ---- standalone.c ---- */
 

@@ -172,10 +172,10 @@ void agent_retire(struct agent *a, bool is_captured)
     report_leave(a->report, NULL, -1);
     admin_free(a->parts.admin);
     a->parts.admin = NULL;
-    agent_modules_close(a, MODULE_WITH_LINK);
+    agent_close_modules(a, MODULE_WITH_LINK);
     certs_retire(a->parts.certs);
     agent_tell_modules(&a->state, MODULE_RETIRE);
-    agent_modules_close(a, MODULE_WITH_HEALTH);
+    agent_close_modules(a, MODULE_WITH_HEALTH);
     health_free(a->parts.health);
     a->parts.health = NULL;
     drains_free(a->parts.drains);

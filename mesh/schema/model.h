@@ -193,7 +193,7 @@ struct local_service {
     struct addr *other_addresses; /* of the host, port 0, where it does so too */
     size_t other_address_count;
     struct caller_key calls; /* which callers of the host speak as this service */
-    bool connects; /* these call by gRPC without the agent, with certificates of their own (cmd/modules/grpc/agent/xds.h) */
+    bool connects; /* these call by gRPC without the agent, with certificates of their own (cmd/modules/grpc/agent/xds.c) */
     bool has_workload_api; /* their user may use it (cmd/modules/workload/agent/workload_api.h) */
     struct labels jwts;    /* names and audiences of that user's JWTs (cmd/modules/workload/agent/jwts.h) */
 };

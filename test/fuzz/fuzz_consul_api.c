@@ -6,14 +6,17 @@
  *     wait                      a minute passes
  *
  * Only an accepted write of root changes the services, and they are the same after a restart. */
+#include "cmd/agent/health/drains.h"
+#include "cmd/agent/health/health.h"
+#include "cmd/agent/health/probe.h"
+#include "cmd/agent/local/parts.h"
+#include "proxy/rpc/serve.h"
 #include "test/fuzz/isolation.h"
 
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/audit_queue.h"
 #include "cmd/agent/health/readiness.h"
-#include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
-#include "cmd/modules/consul/agent/consul.h"
 #include "cmd/modules/consul/agent/settings.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
@@ -28,8 +31,6 @@
 #define TURNS_MAX       20 /* after which a client gives up */
 #define PATIENCE_MS     60000
 
-static const struct consul_containers no_containers;
-
 /* What lasts for all inputs. */
 static struct world fleet;
 static struct listings *listings;
@@ -38,9 +39,10 @@ static int api_socket, mock_socket;
 
 static struct host {
     struct agent_state state;
+    struct agent_parts parts;
     struct uplink uplink;
     struct probe_tools tools;
-    struct consul *consul;
+    void *consul;
     struct audit_queue *audit;
     struct serve *mock;
     struct str mock_answer;
@@ -51,6 +53,20 @@ static struct host {
 
 __typeof__(sockdiag_find_marked) __wrap_sockdiag_find_marked;
 __typeof__(agent_step_port) __wrap_agent_step_port;
+__typeof__(health_tools) __wrap_health_tools;
+__typeof__(drains_audit) __wrap_drains_audit;
+
+const struct probe_tools *__wrap_health_tools(const struct health *h)
+{
+    (void)h;
+    return &host.tools;
+}
+
+struct audit_queue *__wrap_drains_audit(const struct drains *d)
+{
+    (void)d;
+    return host.audit;
+}
 
 /* There is no proxy, so no port has connections. */
 unsigned __wrap_agent_step_port(const struct agent_state *a, enum port_step step, uint16_t port)
@@ -88,7 +104,7 @@ static void on_event(struct agent *a, enum agent_event event)
 {
     (void)a;
     if (event == AGENT_SOURCE_CHANGED)
-        (void)consul_add_services(host.consul, &no_containers, false);
+        (void)consul_agent.add_services(host.consul, false);
 }
 
 static void start_api(void)
@@ -100,9 +116,10 @@ static void start_api(void)
     CHECK_INT(services_read(host.dir, &a->settings, &a->self.address, &host.arena, &a->local, &f),
               0);
     inherit_add(&a->inherited, dup(api_socket));
-    host.consul = consul_new(a);
-    (void)consul_add_services(host.consul, &no_containers, true);
-    consul_start(host.consul, &host.tools, NULL, host.audit);
+    host.parts.state = a;
+    host.consul = consul_agent.open(&host.parts, &(struct err){0});
+    (void)consul_agent.add_services(host.consul, true);
+    consul_agent.on_event(host.consul, MODULE_STARTED);
 }
 
 static void host_open(bool has_previous)
@@ -143,7 +160,7 @@ static void host_close(void)
     struct agent_state *a = &host.state;
     struct err err;
 
-    consul_free(host.consul);
+    consul_agent.close(host.consul);
     audit_queue_free(host.audit);
     readiness_free(a->readiness);
     serve_free(host.mock);
@@ -220,10 +237,10 @@ static void check_restart(void)
     const struct node *before = read_services();
     struct problems p = {0};
 
-    consul_problems(host.consul, NULL, &p);
+    consul_agent.problems(host.consul, &p);
     problems_done(&p);
-    consul_retire(host.consul);
-    consul_free(host.consul);
+    consul_agent.on_event(host.consul, MODULE_RETIRE);
+    consul_agent.close(host.consul);
     start_api();
     CHECK(node_eq(before, read_services()));
 }

@@ -41,7 +41,6 @@
 #define REPORT_MS    4000 /* a failed renewal is a problem once the pause between tries is this long */
 #define STORED_MS    2000 /* between two looks of a retired agent at the files of its successor */
 #define NONE_MS      4000 /* the longest pause while a service has no certificate at all: it cannot serve */
-#define REREAD_MS    (CERTS_REREAD_S * 1000 + 5000) /* until gRPC programs have read new files, with a margin */
 
 enum { N_LOOK = 1, N_REREAD = 2 };
 
@@ -73,7 +72,7 @@ struct certs {
     /* What the server wants hosts to use while it exchanges issuer or root: SHA-256 in hex; empty: it has not said. */
     char roots[2 * HASH_BYTES + 1], issuer[2 * HASH_BYTES + 1];
     int64_t follow_ms; /* of the loop: when what differs is renewed */
-    int64_t reread_ms; /* of the loop: when gRPC programs use what is wanted; 0: the agent does not yet */
+    int64_t followed_ms; /* of the loop: since when the agent uses what is wanted; 0: not yet */
     struct timer reread;
 };
 
@@ -502,27 +501,19 @@ static void schedule(struct certs *c, bool failed)
         agent_notify(c->agent, AGENT_CERTS_CHANGED);
 }
 
-static bool has_grpc_files(const struct certs *c)
-{
-    const struct self *self = &c->agent->self;
-
-    for (size_t i = 0; i < self->service_count; i++) {
-        if (self->services[i].connects)
-            return true;
-    }
-    return false;
-}
-
-/* The agent uses what is wanted. Do the gRPC programs that read its certificates from files? */
+/* The agent uses what is wanted. Do the programs that read its certificates from files? */
 static bool have_programs_followed(struct certs *c)
 {
     const int64_t now = loop_now_ms(c->agent->loop);
+    int64_t due_ms = 0;
 
-    if (c->reread_ms == 0)
-        c->reread_ms = now + REREAD_MS;
-    if (now >= c->reread_ms || !has_grpc_files(c))
+    if (c->followed_ms == 0)
+        c->followed_ms = now;
+    EACH_MODULE (m, c->agent, reread_ms)
+        due_ms = MAX(due_ms, c->followed_ms + m->hooks->reread_ms(m->self));
+    if (now >= due_ms)
         return true;
-    timer_set(&c->reread, c->reread_ms);
+    timer_set(&c->reread, due_ms);
     return false;
 }
 
@@ -540,7 +531,7 @@ static void tell_authority(struct certs *c)
     if (all)
         all = have_programs_followed(c);
     else
-        c->reread_ms = 0;
+        c->followed_ms = 0;
     buf_init(&b, 512);
     w = message_begin(&b, MESSAGE_AUTHORITY);
     json_cstr(&w, "roots", all ? c->roots : "");

@@ -13,8 +13,6 @@
 #include "mesh/base/err.h"
 #include "mesh/format/json_writer.h"
 
-#define CERTS_REREAD_S 10 /* how often programs that connect directly read their certificates */
-
 struct agent_state;
 struct certs;
 struct creds;

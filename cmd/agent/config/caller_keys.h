@@ -19,7 +19,7 @@ struct caller_values {
 };
 
 int caller_check_containers(struct str s, struct err *err); /* validates the key `containers` */
-/* These take its value. The agent finds the addresses of the names (container_services.h). */
+/* These take its value. The agent finds the addresses of the names (container_services.c). */
 bool caller_has_container_names(struct str list);
 bool caller_names_container(struct str list, struct str name);
 /* Sets the addresses and blocks of `out`, with room for `more`. */

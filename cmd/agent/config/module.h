@@ -18,11 +18,11 @@ struct endpoint_set;
 struct findings;
 struct json_writer;
 struct local_service;
+struct local_set;
 struct loop;
 struct message;
 struct page;
 struct problems;
-struct report_page;
 struct schema;
 struct settings_section;
 
@@ -62,9 +62,9 @@ enum instance_effect {
 struct agent_module {
     enum module_stage stage;
     bool needs_server; /* a standalone agent does not open it */
-    /* agent_modules.c, at its stage. NULL stops the agent. */
+    /* agent.c, at its stage. NULL stops the agent. */
     void *(*open)(struct agent_parts *a, struct err *err);
-    /* agent_modules.c, in reverse order, while health checks, drains and the link still exist. */
+    /* agent.c, in reverse order, while health checks, drains and the link still exist. */
     void (*close)(void *self);
     /* Each event names its caller. */
     void (*on_event)(void *self, enum module_event event);
@@ -73,9 +73,9 @@ struct agent_module {
     const struct schema *settings;
     /* settings.c, after that. It may also set the members of `s` that are marked for modules. */
     int (*check_settings)(struct agent_settings *s, struct err *err);
-    /* services.c, for each section [service]. `others` were read before. */
-    void (*check_service)(const struct local_service *s, const struct local_service *others,
-                          size_t count, bool is_standalone, struct str file,
+    /* services.c, for each service, which it has read from the section `at`. */
+    void (*check_service)(const struct agent_settings *settings, const struct local_set *before,
+                          const struct local_service *s, struct str file,
                           const struct settings_section *at, struct findings *f);
 
     /* agent_host.c, after a reload and at each look at the host: append services to state.local.
@@ -94,16 +94,19 @@ struct agent_module {
     void (*set_endpoints)(void *self, struct endpoint_set *set);
     /* agent_commit.c, before it drops unused subscriptions: may calls bypass the proxy? */
     bool (*needs_subscriptions)(const void *self);
+    /* certs.c, before it confirms a new authority: how long programs that have got certificates
+     * from the module may go on using the former ones. */
+    int64_t (*reread_ms)(const void *self);
     /* names.c asks the first module that has it, once. `loop` is that of the DNS server, which
      * owns the result. NULL: there is no zone. */
-    struct dns_zone *(*open_zone)(void *self, struct loop *loop);
+    struct dns_zone *(*open_zone)(const struct agent_settings *s, struct loop *loop);
     /* receive.c, for each message of the server that the core does not handle. */
     void (*receive)(void *self, const struct message *m);
 
-    /* admin.c serves the pages, and gives the reports to a server that asks for one. A row without
-     * a path or a name ends them. Their handlers also run while the module is closed. */
+    /* admin.c serves them, also while the module is closed. A row without a path ends them. */
     const struct page *pages;
-    const struct report_page *reports;
+    /* admin.c, for a page that a server asks for. False: the module has none of this name. */
+    bool (*write_page)(void *self, struct str name, struct buf *out);
     /* admin.c: write members of /status. `self` is NULL while the module is closed. */
     void (*status)(const void *self, struct json_writer *w);
     /* admin.c: write members of a service in /status. `with_output`: secrets may be shown. */

@@ -521,16 +521,11 @@ static void read_service(struct reading *r, const struct settings_section *at)
     caller_key_read(&w->callers, r->file, at, r->arena, r->findings, &s.calls);
     caller_key_compare(&s, r->out->services, r->out->service_count, r->file, at, r->findings);
     s.connects = w->direct_grpc;
-    if (w->direct_grpc && (!w->callers.run_as.n || w->callers.unit.n || w->callers.containers.n))
-        REPORT(r, at, "direct_grpc", FIND_CONFLICT, "service %.*s: direct_grpc needs run_as, without unit or containers, because the key is given to a user",
-               STR_ARG(s.name));
-    if (w->direct_grpc && r->settings->standalone_dir)
-        REPORT(r, at, "direct_grpc", FIND_VALUE, "service %.*s: direct_grpc needs a server", STR_ARG(s.name));
     s.jwts = w->jwts;
     s.has_workload_api = w->workload_api;
     for (size_t i = 0; agent_modules[i]; i++) {
         if (agent_modules[i]->check_service)
-            agent_modules[i]->check_service(&s, r->out->services, r->out->service_count, r->settings->standalone_dir != NULL, r->file, at, r->findings);
+            agent_modules[i]->check_service(r->settings, r->out, &s, r->file, at, r->findings);
     }
     check_container_names(r, at, &s, w->callers.containers);
     r->out->container_keys[r->out->service_count] = w->callers.containers;
@@ -624,30 +619,32 @@ static void read_group(struct reading *r, const struct settings_section *at)
         r->out->groups[r->out->group_count++] = g;
 }
 
-static void check_for_envoy(struct reading *r, const struct settings_section *at)
+/* Another proxy has none of the agent's capture, checks and credentials. */
+static void check_without_agent(struct reading *r, const struct settings_section *at)
 {
     static const char *const needed[] = {"listen", "protocol"};
     static const char *const of_agents[] = {"check", "metrics", "run_as", "unit", "containers", "direct_grpc", "jwt", "workload_api"};
+    const char *proxy = r->settings->other_proxy;
     const struct service_settings *w = at->values;
 
     if (at->type->schema == &group_schema)
-        REPORT(r, at, NULL, FIND_VALUE, "group %.*s needs an agent; for Envoy write a [service]", STR_ARG(at->name));
+        REPORT(r, at, NULL, FIND_VALUE, "group %.*s needs an agent; for %s write a [service]", STR_ARG(at->name), proxy);
     if (at->type->schema != &service_schema)
         return;
     for (size_t i = 0; i < COUNT(needed); i++) {
         if (!node_get(w->node, str_from(needed[i])))
-            REPORT(r, at, NULL, FIND_REQUIRED, "service %.*s: %s is required for Envoy", STR_ARG(at->name), needed[i]);
+            REPORT(r, at, NULL, FIND_REQUIRED, "service %.*s: %s is required for %s", STR_ARG(at->name), needed[i], proxy);
     }
     for (size_t i = 0; i < COUNT(of_agents); i++) {
         if (node_get(w->node, str_from(of_agents[i])))
-            REPORT(r, at, of_agents[i], FIND_VALUE, "service %.*s: %s needs an agent, and does not work with Envoy", STR_ARG(at->name), of_agents[i]);
+            REPORT(r, at, of_agents[i], FIND_VALUE, "service %.*s: %s needs an agent, and does not work with %s", STR_ARG(at->name), of_agents[i], proxy);
     }
 }
 
 static void read_section(struct reading *r, const struct settings_section *at)
 {
-    if (r->settings->is_for_envoy)
-        check_for_envoy(r, at);
+    if (r->settings->other_proxy)
+        check_without_agent(r, at);
     if (at->type->schema == &group_schema)
         read_group(r, at);
     else if (at->type->schema == &listener_schema)

@@ -184,7 +184,7 @@ static const struct field rows[] = {
 
 /* Those rows, and then those of the modules, whose values follow struct agent_settings. */
 static struct field all_rows[2 * COUNT(rows)];
-static struct schema schema = {.name = "[agent]", .fields = all_rows};
+static struct schema schema = {.name = "[agent]", .fields = all_rows, .count = COUNT(rows)};
 
 /* Return where the values of a module begin, or for NULL where all end. */
 static size_t offset_of(const struct agent_module *module)
@@ -200,25 +200,18 @@ static size_t offset_of(const struct agent_module *module)
     }
 }
 
-static void add_rows(const struct field *fields, size_t count, size_t offset)
-{
-    assert(schema.count + count <= COUNT(all_rows));
-    for (size_t i = 0; i < count; i++) {
-        struct field *row = &all_rows[schema.count++];
-
-        *row = fields[i];
-        assert(!row->count_offset && !row->default_offset);
-        row->offset += offset;
-        row->has_offset += row->has_offset ? offset : 0;
-    }
-}
-
 static void join_rows(void)
 {
-    add_rows(rows, COUNT(rows), 0);
+    memcpy(all_rows, rows, sizeof(rows));
     for (const struct agent_module *const *m = agent_modules; *m; m++) {
-        if ((*m)->settings)
-            add_rows((*m)->settings->fields, (*m)->settings->count, offset_of(*m));
+        for (size_t i = 0; (*m)->settings && i < (*m)->settings->count; i++) {
+            struct field row = (*m)->settings->fields[i];
+
+            assert(schema.count < COUNT(all_rows) && !row.count_offset && !row.default_offset);
+            row.offset += offset_of(*m);
+            row.has_offset += row.has_offset ? offset_of(*m) : 0;
+            all_rows[schema.count++] = row;
+        }
     }
     schema.size = offset_of(NULL);
 }

@@ -44,8 +44,8 @@ struct agent_settings {
     struct str locality;    /* region/zone/subzone, or empty */
     struct str network;     /* the name of this host's network, or empty */
     uint32_t workers, connections_per_source;
-    bool has_workers;  /* else a ProxyConfig may set them */
-    bool is_for_envoy; /* services.d is read for an Envoy, so keys that need an agent are errors */
+    bool has_workers;        /* else a ProxyConfig may set them */
+    const char *other_proxy; /* for which services.d is read, by name; NULL: for an agent */
     bool shed_load;
     const struct node *ignored; /* keys of mesh/schema/level.h; NULL: none */
     bool exec_checks;           /* health checks may run programs */

@@ -473,7 +473,7 @@ struct dns_server *dns_server_open(const struct dns_options *o, struct err *err)
     d->search = dns_search_new(o->loop, o->mark);
     d->answer = mem_alloc(DNS_ANSWER_MAX);
     d->room = mem_alloc(DNS_MESSAGE_MAX);
-    d->zone = o->open_zone ? o->open_zone(o->zone_arg, o->loop) : NULL;
+    d->zone = o->open_zone ? o->open_zone(o->settings, o->loop) : NULL;
     task_init(&d->zone_task, o->loop, dns_open_zone_port);
     timer_init(&d->zone_timer, &d->zone_task, 1);
     if (d->zone && d->zone->port.family) {

@@ -33,6 +33,7 @@
 #define DNS_SESSIONS_MAX    256u
 #define DNS_PULSE_MS        2000  /* between signs of life, see dns_options.mark */
 
+struct agent_settings;
 struct arena;
 struct directory;
 struct dns_query;
@@ -91,8 +92,8 @@ struct dns_options {
                                      struct search_wait *w, struct dns_targets *out);
     void *arg;
     /* Called once, at opening, with `loop`. It may be NULL, and so may its result. */
-    struct dns_zone *(*open_zone)(void *zone_arg, struct loop *loop);
-    void *zone_arg;
+    struct dns_zone *(*open_zone)(const struct agent_settings *settings, struct loop *loop);
+    const struct agent_settings *settings;
     struct inherit *inherited; /* sockets to listen at; others are bound. Read until the server is closed; may be NULL */
 };
 

@@ -413,15 +413,13 @@ struct names *names_new(struct agent_state *a, struct err *err)
                             .on_lookup = on_name_resolved,
                             .prepare = a->capture ? prepare : NULL,
                             .find_targets = find_targets,
+                            .settings = &a->settings,
                             .inherited = &a->inherited,
                             .arg = n};
     struct conf_call first = {.names = n, .conf = &n->conf};
 
-    EACH_MODULE (m, a, open_zone) {
-        o.open_zone = m->hooks->open_zone;
-        o.zone_arg = m->self;
-        break;
-    }
+    EACH_MODULE (m, a, open_zone)
+        o.open_zone = o.open_zone ? o.open_zone : m->hooks->open_zone;
     n->agent = a;
     n->instances = instances_new(a);
     n->bypass = a->capture ? bypass_new(a, on_bypass_changed, n) : NULL;

@@ -262,8 +262,8 @@ void audit_queue_add_drain(struct audit_queue *q, const char *action, struct str
     close_record(q, r);
 }
 
-void audit_queue_open_deploy(struct audit_queue *q, struct str id, struct str service,
-                             const struct audit_user *user)
+void audit_queue_open(struct audit_queue *q, struct str id, struct str service,
+                      const struct audit_user *user)
 {
     if (q->agent->settings.standalone_dir)
         return;
@@ -271,19 +271,18 @@ void audit_queue_open_deploy(struct audit_queue *q, struct str id, struct str se
     save(q);
 }
 
-void audit_queue_close_deploy(struct audit_queue *q, struct str id, const char *result,
-                              int exit_code, const char *detail)
+const struct node *audit_queue_close(struct audit_queue *q, struct str id, const char *result,
+                                     int exit_code, const char *detail)
 {
     struct record *r = find(q, id);
 
     if (!r || is_closed(r))
-        return;
+        return NULL;
     set_text(r, "result", str_from(result));
     if (exit_code != 0)
         set_text(r, "detail", arena_printf(&r->arena, "exit code %d: %s", exit_code, detail));
-    log_info("deploy has ended service=%.*s result=%s: by %.*s",
-             STR_ARG(node_text(r->row, "service")), result, STR_ARG(node_text(r->row, "user")));
     close_record(q, r);
+    return r->row;
 }
 
 bool audit_queue_is_pending(const struct audit_queue *q, struct str id)

@@ -12,6 +12,7 @@
 
 struct agent_state;
 struct audit_queue;
+struct node;
 
 #define AUDIT_SUDO_HEADER "x-weft-sudo-user" /* of a request to the agent */
 
@@ -30,10 +31,11 @@ int audit_queue_check_room(const struct audit_queue *q, struct err *err) MUST_US
 /* Record "drain", "undrain" or "shutdown". An empty `service` is the whole host. */
 void audit_queue_add_drain(struct audit_queue *q, const char *action, struct str service,
                            struct str reason, const struct audit_user *user);
-/* The row of a deploy is complete at its first result. */
-void audit_queue_open_deploy(struct audit_queue *q, struct str id, struct str service,
-                             const struct audit_user *user);
-void audit_queue_close_deploy(struct audit_queue *q, struct str id, const char *result,
-                              int exit_code, const char *detail);
+/* Begin the row of an operation that lasts. It is complete at its first result. */
+void audit_queue_open(struct audit_queue *q, struct str id, struct str service,
+                      const struct audit_user *user);
+/* Returns the row, or NULL if it was not open. `detail` counts only with an exit code. */
+const struct node *audit_queue_close(struct audit_queue *q, struct str id, const char *result,
+                                     int exit_code, const char *detail);
 /* Is the row open, or is a server taking it? */
 bool audit_queue_is_pending(const struct audit_queue *q, struct str id);

@@ -29,7 +29,6 @@
 #include "cmd/agent/local/held_replies.h"
 #include "cmd/agent/local/host_problems.h"
 #include "cmd/agent/local/metrics_page.h"
-#include "cmd/agent/local/page.h"
 #include "cmd/agent/local/page_input.h"
 #include "cmd/agent/local/parts.h"
 #include "cmd/agent/local/processes.h"
@@ -299,9 +298,9 @@ static void write_status(struct agent_parts *a, bool with_check_output, struct b
     json_time(&w, "certificateNotAfter", earliest_end_ms(a));
     outbound_json(a->outbound, &w, "captureOutbound");
     self_test_json(a->self_test, &w, "captureTest");
-    for (size_t i = 0; i < s->module_count; i++) {
-        if (s->modules[i].hooks->status)
-            s->modules[i].hooks->status(s->modules[i].self, &w);
+    for (const struct module_slot *m = s->modules; m->hooks; m++) {
+        if (m->hooks->status)
+            m->hooks->status(m->self, &w);
     }
     ports_json(a->ports, &w, "blocked");
     write_services(a, with_check_output, &w);
@@ -351,30 +350,24 @@ static void write_log(struct agent_parts *a, struct buf *b)
     log_recent_write(b);
 }
 
-static bool write_report(const struct report_page *row, struct agent_parts *a, struct str name, struct buf *out)
-{
-    while (row && row->name && !str_eq(name, str_from(row->name)))
-        row++;
-    if (!row || !row->name)
-        return false;
-    row->write(a, out);
-    return true;
-}
-
 bool admin_write_page(struct agent_parts *a, struct str name, struct buf *out)
 {
-    static const struct report_page writers[] = {{"status", write_public_status}, {"config_dump", write_dump},  {"clusters", write_clusters},
-                   {"certs", write_certs},   {"failures", write_failures}, {"log", write_log}, {0}};
-    bool is_written = write_report(writers, a, name, out);
+    static const struct {
+        const char *name;
+        void (*write)(struct agent_parts *a, struct buf *b);
+    } writers[] = {{"status", write_public_status}, {"config_dump", write_dump},  {"clusters", write_clusters},
+                   {"certs", write_certs},   {"failures", write_failures}, {"log", write_log}};
+    bool is_written = false;
 
-    for (size_t i = 0; !is_written && agent_modules[i]; i++)
-        is_written = write_report(agent_modules[i]->reports, a, name, out);
+    for (size_t i = 0; i < COUNT(writers); i++) {
+        if (str_eq(name, str_from(writers[i].name))) {
+            writers[i].write(a, out);
+            return true;
+        }
+    }
+    EACH_MODULE (m, a->state, write_page)
+        is_written |= m->hooks->write_page(m->self, name, out);
     return is_written;
-}
-
-void admin_hold_reply(struct admin *x, struct serve_request *r, int64_t wait_ms, held_reply_fn *reply)
-{
-    held_replies_add(x->held, r, wait_ms, reply);
 }
 
 /* A page that the server can also ask for. */
@@ -595,7 +588,7 @@ static void post_services(struct agent_parts *a, struct serve_request *r, const 
     buf_init(&said, LIMIT_API_BODY_BYTES);
     status = r->body.n ? added_put(a->state, q->service, r->body, &said) : added_remove(a->state, q->service, &said);
     if (status == 200 && r->body.n)
-        held_replies_add(a->admin->held, r, SERVER_WORD_MS, reply_to_registration);
+        held_replies_add(a->held, r, SERVER_WORD_MS, reply_to_registration);
     else
         serve_answer(r, status, "text/plain", buf_str(&said));
     buf_done(&said);
@@ -674,7 +667,7 @@ static void post_drain(struct agent_parts *a, struct serve_request *r, const str
     else {
         audit_drain(a, r, "drain", q);
         last_instance_ask(a->state, a->drains);
-        held_replies_add(a->admin->held, r, SERVER_WORD_MS, reply_to_drain);
+        held_replies_add(a->held, r, SERVER_WORD_MS, reply_to_drain);
     }
 }
 
@@ -997,7 +990,7 @@ struct admin *admin_new(struct agent_parts *a, struct err *err)
     int fd = inherit_take_path(&a->state->inherited, a->state->settings.socket_path);
 
     x->scrapes = scrapes_new(a);
-    x->held = held_replies_new(a);
+    a->held = x->held = held_replies_new(a);
     x->tunnels = server_tunnels_new(a->state);
     if (fd < 0)
         fd = serve_listen_unix(a->state->settings.socket_path, 0660, err);

@@ -1,7 +1,6 @@
 /* The agent's pages, on its Unix socket and on loopback ports. */
 #pragma once
 
-#include "cmd/agent/local/held_replies.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
@@ -12,9 +11,6 @@ struct admin *admin_new(struct agent_parts *a, struct err *err);
 void admin_free(struct admin *x);
 /* Write the page `name`, which has no slash. False: it is none of those of a bug report. */
 bool admin_write_page(struct agent_parts *a, struct str name, struct buf *out);
-/* As held_replies_add(). */
-void admin_hold_reply(struct admin *x, struct serve_request *r, int64_t wait_ms,
-                      held_reply_fn *reply);
 /* Append the table of pages for the reference, in Markdown. */
 void admin_reference(struct buf *out);
 /* Append the description of the pages in OpenAPI. */

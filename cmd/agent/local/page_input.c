@@ -2,8 +2,8 @@
 
 #include <ctype.h>
 
+#include "cmd/agent/config/module.h"
 #include "cmd/agent/config/services.h"
-#include "cmd/agent/local/page.h"
 #include "mesh/document/settings.h"
 #include "mesh/format/node.h"
 #include "proxy/rpc/response_warning.h"
@@ -59,6 +59,17 @@ const struct page_input page_takes_port = {
 static const struct page_input *const inputs[] = {&page_takes_level,     &page_takes_generation,
                                                   &page_takes_service,   &page_takes_undrain,
                                                   &page_takes_heartbeat, &page_takes_port};
+
+const struct page *page_of_modules(size_t index)
+{
+    for (size_t i = 0; agent_modules[i]; i++) {
+        for (const struct page *p = agent_modules[i]->pages; p && p->path; p++) {
+            if (index-- == 0)
+                return p;
+        }
+    }
+    return NULL;
+}
 
 /* Those of the pages that only read, and those by which the server's routes limit a change. */
 #define OTHER_NAMES                                                                                \

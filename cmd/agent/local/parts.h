@@ -29,6 +29,7 @@ struct agent_parts {
     struct firewall_gate *firewall_gate;     /* NULL: capture or firewall_checks is off */
     struct untracked *untracked;             /* NULL: capture is not by nftables */
     struct names *names;                     /* NULL: DNS is off */
+    struct held_replies *held;               /* for the handlers of pages; `admin` owns it */
 
     /* These are NULL once a successor serves. */
     struct admin *admin;

@@ -11,23 +11,13 @@ void agent_notify(struct agent_state *a, enum agent_event event)
     a->hooks->notify(a->owner, event);
 }
 
-const struct module_slot *agent_next_module(const struct agent_state *a,
-                                            const struct module_slot *m)
-{
-    size_t i = m ? (size_t)(m - a->modules) + 1 : 0;
-
-    while (i < a->module_count && !a->modules[i].self)
-        i++;
-    return i < a->module_count ? &a->modules[i] : NULL;
-}
-
 void *agent_module_state(const struct agent_state *a, const struct agent_module *module)
 {
-    for (size_t i = 0; i < a->module_count; i++) {
-        if (a->modules[i].hooks == module)
-            return a->modules[i].self;
-    }
-    return NULL;
+    const struct module_slot *m = a->modules;
+
+    while (m->hooks && m->hooks != module)
+        m++;
+    return m->self;
 }
 
 void agent_tell_modules(const struct agent_state *a, enum module_event event)

@@ -76,6 +76,8 @@ struct agent_confinement {
     struct err no_filter;   /* why its system calls are not filtered */
 };
 
+#define AGENT_MODULES_MAX 15
+
 struct module_slot {
     const struct agent_module *hooks;
     void *self; /* NULL while it is closed */
@@ -83,9 +85,8 @@ struct module_slot {
 
 /* Run the next statement for each open module that has the hook. */
 #define EACH_MODULE(m, state, hook)                                                                \
-    for (const struct module_slot *m = agent_next_module(state, NULL); m;                          \
-         m = agent_next_module(state, m))                                                          \
-        if (m->hooks->hook)
+    for (const struct module_slot *m = (state)->modules; m->hooks; m++)                            \
+        if (m->self && m->hooks->hook)
 
 struct agent_state {
     struct agent *owner;
@@ -133,8 +134,7 @@ struct agent_state {
     struct readiness *readiness;
     struct withdrawals *withdrawals;
 
-    struct module_slot *modules;
-    size_t module_count;
+    struct module_slot modules[AGENT_MODULES_MAX + 1]; /* one without hooks ends them */
     struct map held_ports;     /* a set, by the bytes of a uint16_t; a module writes it */
     struct runtimes *runtimes; /* a module sets it; NULL: nothing lists the containers */
 
@@ -148,9 +148,6 @@ struct agent_state {
 /* Report a change. The agent reacts before this returns, and may call the reporting part. */
 void agent_notify(struct agent_state *a, enum agent_event event);
 
-/* Return the open module after `m`, or the first for NULL; NULL at the end. */
-const struct module_slot *agent_next_module(const struct agent_state *a,
-                                            const struct module_slot *m);
 /* Return what the module's `open` has returned, or NULL while it is closed. */
 void *agent_module_state(const struct agent_state *a, const struct agent_module *module);
 void agent_tell_modules(const struct agent_state *a, enum module_event event);

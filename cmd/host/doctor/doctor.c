@@ -154,7 +154,7 @@ static void read_host(struct doctor *d, const struct args *a)
     d->running = doctor_fetch(d, d->settings.socket_path, "/status", &err);
     d->is_denied = !d->running && err.code == ERR_DENIED;
     d->proxy = d->running ? NULL : other_proxy_here(a);
-    d->settings.is_for_envoy = d->proxy != NULL;
+    d->settings.other_proxy = d->proxy ? d->proxy->name : NULL;
 }
 
 /* ---- output ---- */

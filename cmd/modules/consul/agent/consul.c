@@ -1,18 +1,29 @@
-#include "cmd/modules/consul/agent/consul.h"
-
+/* Consul in the agent: serves its HTTP API at consul_api, and its DNS names (consul_names.h), and
+ * makes services of what clients such as Nomad register.
+ *
+ * Programs and containers of this host may read. Root and the users of consul_users may write.
+ *
+ * Flow:      agent_api.c has the routes of this host's registrations, which registry.c keeps and
+ *            offer.c turns into services. reader.c has those of discovery. Any other route gets 501
+ *            and a note; never 404, which clients take for an absent key.
+ * Errors:    a port that is held is a problem, and is tried again.
+ */
 #include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/health/drains.h"
+#include "cmd/agent/health/health.h"
 #include "cmd/agent/health/readiness.h"
-#include "cmd/agent/state/state.h"
+#include "cmd/agent/local/parts.h"
 #include "cmd/modules/consul/agent/agent_api.h"
 #include "cmd/modules/consul/agent/client.h"
+#include "cmd/modules/consul/agent/consul_names.h"
 #include "cmd/modules/consul/agent/previous.h"
 #include "cmd/modules/consul/agent/reader.h"
 #include "cmd/modules/consul/agent/settings.h"
 #include "cmd/modules/consul/agent/survey.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/catalog/listing.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
@@ -22,8 +33,8 @@
 #define CONNECTIONS_MAX 4096
 
 struct consul {
-    struct consul_agent_api api; /* its registry is NULL once a successor serves */
-    const struct containers *networks;
+    struct consul_agent_api api; /* no registry: consul_api is off, or a successor serves */
+    const struct agent_parts *parts;
     struct serve *serve;
     struct consul_survey *survey; /* NULL without consul_previous */
     struct sockdiag sockets;
@@ -84,7 +95,7 @@ static int64_t find_writer(struct consul *c, const struct serve_request *r, stru
 
 static int check_access(struct consul *c, const struct serve_request *r, struct err *err)
 {
-    if (!consul_client_is_local(r) && !containers_has_address(c->networks, &r->peer))
+    if (!consul_client_is_local(r) && !containers_has_address(c->parts->containers, &r->peer))
         return err_set(err, ERR_DENIED, "only programs and containers of this host may ask");
     if (!has_allowed_host(c, r))
         return err_set(err, ERR_DENIED,
@@ -312,22 +323,23 @@ static void listen_now(struct task *t, unsigned notes)
     timer_in(&c->listen_timer, LISTEN_AGAIN_MS);
 }
 
-struct consul *consul_new(struct agent_state *a)
+static void *open_module(struct agent_parts *a, struct err *err)
 {
-    struct consul *c;
+    struct consul *c = MEM_NEW(struct consul);
 
-    if (!consul_settings(&a->settings)->api.family)
-        return NULL;
-    c = MEM_NEW(struct consul);
-    c->api = (struct consul_agent_api){
-        .agent = a, .registry = consul_registry_new(a), .offer = consul_offer_new(a)};
-    task_init(&c->task, a->loop, listen_now);
+    (void)err; /* it cannot fail */
+    c->parts = a;
+    c->api.agent = a->state;
+    if (consul_settings(&a->state->settings)->api.family) {
+        c->api.registry = consul_registry_new(a->state);
+        c->api.offer = consul_offer_new(a->state);
+    }
+    task_init(&c->task, a->state->loop, listen_now);
     timer_init(&c->listen_timer, &c->task, 1);
     return c;
 }
 
-void consul_start(struct consul *c, const struct probe_tools *tools,
-                  const struct containers *networks, struct audit_queue *audit)
+static void start(struct consul *c)
 {
     const struct serve_options o = {.handle = handle,
                                     .owner = c,
@@ -336,24 +348,13 @@ void consul_start(struct consul *c, const struct probe_tools *tools,
                                     .server_name = "weft"};
     struct err ignored; /* only options without a handler fail */
 
-    if (!c)
-        return;
-    c->networks = networks;
-    c->api.audit = audit;
+    c->api.audit = drains_audit(c->parts->drains);
     c->api.reader = consul_reader_new(c->api.agent);
     c->survey = consul_survey_new(c->api.agent);
     c->serve = serve_new(c->api.agent->loop, -1, &o, &ignored);
-    consul_registry_start(c->api.registry, tools);
+    consul_registry_start(c->api.registry, health_tools(c->parts->health));
     readiness_set_checks(c->api.agent->readiness, &checks, c);
     listen_now(&c->task, 0);
-}
-
-void consul_reload(struct consul *c)
-{
-    if (!c)
-        return;
-    consul_registry_reload(c->api.registry);
-    consul_reader_reload(c->api.reader);
 }
 
 static void stop_registry(struct consul *c)
@@ -367,32 +368,10 @@ static void stop_registry(struct consul *c)
     problem_clear(&c->not_listening);
 }
 
-void consul_flush(struct consul *c)
+static void close_module(void *self)
 {
-    if (c && c->api.registry)
-        consul_registry_flush(c->api.registry);
-}
+    struct consul *c = self;
 
-void consul_note_accepted(struct consul *c)
-{
-    if (c && c->api.registry)
-        consul_offer_note_accepted(c->api.offer, c->api.registry);
-}
-
-void consul_retire(struct consul *c)
-{
-    if (!c)
-        return;
-    consul_offer_note_accepted(c->api.offer, c->api.registry);
-    stop_registry(c);
-    serve_drain(c->serve);
-    consul_reader_retire(c->api.reader);
-}
-
-void consul_free(struct consul *c)
-{
-    if (!c)
-        return;
     serve_free(c->serve);
     consul_reader_free(c->api.reader);
     stop_registry(c);
@@ -403,20 +382,23 @@ void consul_free(struct consul *c)
 
 /* ---- for the agent ---- */
 
-bool consul_add_services(struct consul *c, const struct consul_containers *containers, bool is_new)
+static bool add_services(void *self, bool is_new)
 {
-    if (!c || !c->api.registry)
+    const struct consul *c = self;
+
+    if (!c->api.registry)
         return false;
     if (is_new)
-        consul_offer_add(c->api.offer, c->api.registry, containers);
-    return is_new || consul_offer_update(c->api.offer, c->api.registry, containers);
+        consul_offer_add(c->api.offer, c->api.registry, c->parts);
+    return is_new || consul_offer_update(c->api.offer, c->api.registry, c->parts);
 }
 
-void consul_follow_drains(struct consul *c, const struct drains *drains)
+/* Repeat the drains of registered services at consul_previous, for hosts that have not moved. */
+static void follow_drains(struct consul *c, const struct drains *drains)
 {
     struct consul_instance *x;
 
-    if (!c || !c->api.registry || !c->api.reader || drains_is_shutdown(drains))
+    if (!c->api.reader || drains_is_shutdown(drains))
         return;
     EACH_INSTANCE (x, c->api.registry) {
         const struct local_service *s = consul_offer_service(c->api.offer, x);
@@ -429,30 +411,85 @@ void consul_follow_drains(struct consul *c, const struct drains *drains)
     }
 }
 
-struct consul_reader *consul_reader(const struct consul *c)
+static void on_event(void *self, enum module_event event)
 {
-    return c ? c->api.reader : NULL;
+    struct consul *c = self;
+
+    if (event == MODULE_LISTINGS)
+        consul_reader_follow(c->api.reader);
+    if (!c->api.registry)
+        return;
+    if (event == MODULE_STARTED) {
+        start(c);
+    } else if (event == MODULE_OFFER) {
+        follow_drains(c, c->parts->drains);
+    } else if (event == MODULE_CALLERS_KNOW) {
+        consul_offer_note_accepted(c->api.offer, c->api.registry);
+    } else if (event == MODULE_FLUSH) {
+        consul_registry_flush(c->api.registry);
+    } else if (event == MODULE_TAKE_OVER) {
+        consul_registry_reload(c->api.registry);
+        consul_reader_reload(c->api.reader);
+    } else if (event == MODULE_RETIRE) {
+        consul_offer_note_accepted(c->api.offer, c->api.registry);
+        stop_registry(c);
+        serve_drain(c->serve);
+        consul_reader_retire(c->api.reader);
+    }
 }
 
-void consul_service_json(const struct consul *c, const struct local_service *s, bool with_output,
-                         struct json_writer *w)
+static void describe_service(const void *self, const struct local_service *s, bool with_output,
+                             struct json_writer *w)
 {
-    if (c && c->api.registry && s->consul.n)
+    const struct consul *c = self;
+
+    if (c->api.registry && s->consul.n)
         consul_offer_json(c->api.offer, c->api.registry, s, with_output, w);
 }
 
-void consul_problems(const struct consul *c, const struct drains *drains, struct problems *p)
+static void add_problems(const void *self, struct problems *p)
 {
-    if (!c || !c->api.registry)
-        return;
-    consul_offer_problems(c->api.offer, c->api.registry, drains, p);
-    consul_survey_notes(c->survey, c->api.registry, p);
+    const struct consul *c = self;
+    const struct listings *all = c->api.agent->listings;
+
+    if (c->api.registry) {
+        consul_offer_problems(c->api.offer, c->api.registry, c->parts->drains, p);
+        consul_survey_notes(c->survey, c->api.registry, p);
+    }
+    /* Consul has one catalog, so its clients expect all instances of a name. */
+    if (all && all->shared_name.n)
+        problems_note(p,
+                      "%.*s has instances in several namespaces, and Consul's clients get those of "
+                      "one at most: if it is one service, register it everywhere with the same "
+                      "meta key weft_namespace",
+                      STR_ARG(all->shared_name));
 }
 
-void consul_write_page(struct consul *c, bool with_catalog, struct buf *out)
+static bool write_page(void *self, struct str name, struct buf *out)
 {
-    if (c && c->survey)
+    const struct consul *c = self;
+    const bool with_catalog = str_eq(name, STR("consul_catalog"));
+
+    if (!with_catalog && !str_eq(name, STR("consul")))
+        return false;
+    if (c->survey)
         consul_survey_write(c->survey, c->api.registry, with_catalog, out);
     else
         buf_adds(out, "{}");
+    return true;
 }
+
+const struct agent_module consul_agent = {
+    .stage = MODULE_WITH_AGENT,
+    .needs_server = true,
+    .open = open_module,
+    .close = close_module,
+    .on_event = on_event,
+    .settings = &consul_settings_schema,
+    .check_settings = consul_settings_check,
+    .add_services = add_services,
+    .open_zone = consul_zone_open,
+    .write_page = write_page,
+    .describe_service = describe_service,
+    .problems = add_problems,
+};

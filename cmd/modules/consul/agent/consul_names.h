@@ -13,15 +13,12 @@
  */
 #pragma once
 
-#include "mesh/base/addr.h"
-#include "mesh/base/str.h"
+#include "cmd/agent/dns/dns.h"
 
 struct consul_lookups;
-struct search_wait;
-struct dns_query;
-struct listings;
 
 struct consul_zone {
+    struct dns_zone hooks;
     struct str domain; /* in lower case; empty: no name is answered */
     struct str datacenter;
     struct addr previous; /* the API of a Consul whose instances are added; family 0: none */
@@ -36,3 +33,5 @@ struct consul_zone {
 size_t consul_names_answer(const struct consul_zone *zone, const struct listings *all,
                            struct str message, const struct dns_query *q, struct search_wait *w,
                            uint8_t *out, size_t max);
+/* The hook open_zone: consul_domain and consul_dns. It borrows the settings. */
+struct dns_zone *consul_zone_open(const struct agent_settings *s, struct loop *loop);

@@ -6,11 +6,13 @@
 
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/containers/published_ports.h"
+#include "cmd/agent/containers/runtimes.h"
 #include "cmd/agent/health/drains.h"
+#include "cmd/agent/local/parts.h"
 #include "cmd/agent/ports/container_guard.h"
 #include "cmd/agent/state/coverage.h"
-#include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
+#include "cmd/modules/docker/agent/container_list.h"
 #include "cmd/modules/docker/agent/container_services.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -200,11 +202,11 @@ static void add_address(struct caller_key *k, const struct addr *at)
 }
 
 /* Has Docker or Podman a container with this address? Then its name decides. */
-static bool is_of_runtime(const struct consul_containers *c, const struct addr *at)
+static bool is_of_runtime(const struct agent_parts *parts, const struct addr *at)
 {
-    const struct container_list *list = c->runtimes ? runtimes_list(c->runtimes) : NULL;
+    const struct container_list *list = runtimes_list(parts->state->runtimes);
 
-    for (size_t i = 0; list && i < list->count; i++) {
+    for (size_t i = 0; i < list->count; i++) {
         for (size_t k = 0; k < list->items[i].address_count; k++) {
             if (addr_same_ip(&list->items[i].addresses[k], at))
                 return true;
@@ -215,19 +217,19 @@ static bool is_of_runtime(const struct consul_containers *c, const struct addr *
 
 /* Add the address that the instance has in Nomad's bridge mode. The port of a leaving instance may
  * lead to its successor, so that one keeps only the address that it had. */
-static void add_bridge_address(const struct consul_containers *c, struct consul_instance *x,
+static void add_bridge_address(const struct agent_parts *parts, struct consul_instance *x,
                                struct caller_key *k)
 {
-    const struct published_ports *ports = container_guard_published(c->guard);
+    const struct published_ports *ports = container_guard_published(parts->container_guard);
     struct addr at;
 
     if (addr_parse_ip(x->service.address, &at) && !x->app.family &&
-        containers_has_address(c->networks, &at) && !is_of_runtime(c, &at))
+        containers_has_address(parts->containers, &at) && !is_of_runtime(parts, &at))
         add_address(k, &at);
     for (size_t i = 0; ports && x->app.port && i < ports->count; i++) {
         const struct published_port *p = &ports->items[i];
 
-        if (p->port != x->service.port || is_of_runtime(c, &p->to))
+        if (p->port != x->service.port || is_of_runtime(parts, &p->to))
             continue;
         if (!x->leaving_ms && (p->to.family == 4 || x->forwarded.family != 4))
             x->forwarded = p->to;
@@ -237,12 +239,12 @@ static void add_bridge_address(const struct consul_containers *c, struct consul_
 }
 
 /* Add the containers of an allocation. One in the host's network is known by its control group. */
-static void add_containers(const struct consul_containers *c, struct str allocation,
+static void add_containers(const struct agent_parts *parts, struct str allocation,
                            struct caller_key *k, struct buf *units)
 {
-    const struct container_list *list = c->runtimes ? runtimes_list(c->runtimes) : NULL;
+    const struct container_list *list = runtimes_list(parts->state->runtimes);
 
-    for (size_t i = 0; list && i < list->count; i++) {
+    for (size_t i = 0; i < list->count; i++) {
         const struct container *x = &list->items[i];
 
         if (!str_eq(container_allocation(x), allocation))
@@ -250,7 +252,7 @@ static void add_containers(const struct consul_containers *c, struct str allocat
         if (x->address_count == 0 && units->n + x->id.n + 32 < OWNER_UNIT_BYTES)
             buf_printf(units, " docker-%.*s*.scope", STR_ARG(x->id));
         /* Without the watcher, an address may be another container's by now. */
-        for (size_t n = 0; n < x->address_count && runtimes_are_known(c->runtimes); n++)
+        for (size_t n = 0; n < x->address_count && runtimes_are_known(parts->state->runtimes); n++)
             add_address(k, &x->addresses[n]);
     }
 }
@@ -263,7 +265,7 @@ static bool owns_port(const struct plan *plans, size_t count, const struct consu
 
 /* Give the callers of an allocation to its plan `p`, if that has the first name. */
 static void choose_callers(struct plan *plans, size_t count, struct plan *p,
-                           const struct consul_containers *c, bool has_units, struct arena *a)
+                           const struct agent_parts *parts, bool has_units, struct arena *a)
 {
     const struct str allocation = p->instance->service.allocation;
     struct buf units;
@@ -278,14 +280,14 @@ static void choose_callers(struct plan *plans, size_t count, struct plan *p,
     p->calls.containers = ARENA_ARRAY(a, CALLER_ADDRESSES, struct cidr);
     buf_init(&units, OWNER_UNIT_BYTES);
     buf_printf(&units, "%.*s.*.scope", STR_ARG(allocation));
-    add_containers(c, allocation, &p->calls, &units);
+    add_containers(parts, allocation, &p->calls, &units);
     if (has_units)
         p->calls.unit = arena_str(a, buf_str(&units));
     buf_done(&units);
     for (const struct plan *other = plans; other < plans + count; other++) {
         if (str_eq(other->instance->service.allocation, allocation) &&
             owns_port(plans, count, other->instance))
-            add_bridge_address(c, other->instance, &p->calls);
+            add_bridge_address(parts, other->instance, &p->calls);
     }
 }
 
@@ -310,7 +312,7 @@ static void drop_taken_addresses(struct plan *plans, size_t count, struct plan *
 /* ---- plans ---- */
 
 static struct plan *make_plans(const struct consul_offer *o, const struct consul_registry *r,
-                               const struct consul_containers *c, struct arena *a)
+                               const struct agent_parts *parts, struct arena *a)
 {
     struct plan *plans = ARENA_ARRAY(a, r->count + 1, struct plan), *end = plans;
     bool has_allocations = false, has_units;
@@ -322,7 +324,8 @@ static struct plan *make_plans(const struct consul_offer *o, const struct consul
         *end++ = (struct plan){
             .instance = x, .ns = x->service.ns.n ? x->service.ns : str_from(o->agent->member.ns)};
     }
-    container_services_follow_allocations(c->services, has_allocations);
+    container_services_follow_allocations(agent_module_state(o->agent, &docker_agent),
+                                          has_allocations);
     has_units = has_allocations && !owner_why_no_units();
     for (struct plan *p = plans; p < end; p++)
         p->listed = why_listed(plans, r->count, p->instance, a);
@@ -331,7 +334,7 @@ static struct plan *make_plans(const struct consul_offer *o, const struct consul
     for (struct plan *p = plans; p < end; p++) {
         p->protocol = choose_protocol(plans, r->count, p);
         if (p->instance->service.allocation.n)
-            choose_callers(plans, r->count, p, c, has_units, a);
+            choose_callers(plans, r->count, p, parts, has_units, a);
     }
     for (struct plan *p = plans; p < end; p++)
         drop_taken_addresses(plans, r->count, p);
@@ -558,7 +561,7 @@ static bool follow_health(struct consul_offer *o, struct row *row, const struct 
 }
 
 static void fill(struct consul_offer *o, const struct consul_registry *r,
-                 const struct consul_containers *c)
+                 const struct agent_parts *parts)
 {
     struct agent_state *a = o->agent;
     const struct plan *plans;
@@ -566,7 +569,7 @@ static void fill(struct consul_offer *o, const struct consul_registry *r,
     arena_done(&o->former); /* nothing points to these any more */
     o->former = o->arena;
     arena_init(&o->arena);
-    plans = make_plans(o, r, c, &o->arena);
+    plans = make_plans(o, r, parts, &o->arena);
     buf_clear(&o->applied);
     describe(plans, r->count, &o->applied);
     a->local.service_count = o->first;
@@ -581,14 +584,14 @@ static void fill(struct consul_offer *o, const struct consul_registry *r,
 }
 
 void consul_offer_add(struct consul_offer *o, struct consul_registry *r,
-                      const struct consul_containers *c)
+                      const struct agent_parts *parts)
 {
     o->first = o->agent->local.service_count;
-    fill(o, r, c);
+    fill(o, r, parts);
 }
 
 bool consul_offer_update(struct consul_offer *o, struct consul_registry *r,
-                         const struct consul_containers *c)
+                         const struct agent_parts *parts)
 {
     bool is_same, is_health_new = false;
     const struct plan *plans;
@@ -599,7 +602,7 @@ bool consul_offer_update(struct consul_offer *o, struct consul_registry *r,
         return false;
     arena_init(&arena);
     buf_init(&now, o->applied.max);
-    plans = make_plans(o, r, c, &arena);
+    plans = make_plans(o, r, parts, &arena);
     describe(plans, r->count, &now);
     is_same = r->count == o->count && str_eq(buf_str(&now), buf_str(&o->applied));
     for (size_t i = 0; is_same && i < r->count; i++) {
@@ -609,7 +612,7 @@ bool consul_offer_update(struct consul_offer *o, struct consul_registry *r,
     buf_done(&now);
     arena_done(&arena);
     if (!is_same)
-        fill(o, r, c);
+        fill(o, r, parts);
     else if (is_health_new)
         agent_notify(o->agent, AGENT_OFFER_CHANGED);
     consul_offer_note_accepted(o, r);

@@ -17,31 +17,21 @@
 
 #include "cmd/modules/consul/agent/registry.h"
 
-struct container_guard;
-struct container_services;
-struct containers;
+struct agent_parts;
 struct drains;
 struct problems;
-struct runtimes;
-
-/* The parts that know which containers belong to an allocation. Each may be NULL. */
-struct consul_containers {
-    struct container_services *services;
-    const struct runtimes *runtimes;
-    const struct containers *networks;
-    const struct container_guard *guard;
-};
 
 struct consul_offer *consul_offer_new(struct agent_state *a);
 void consul_offer_free(struct consul_offer *o); /* NULL is fine */
 
-/* `local` has just been filled with the services of files and containers: add the instances. */
+/* `local` has just been filled with the services of files and containers: add the instances.
+ * `parts` know which containers belong to an allocation. */
 void consul_offer_add(struct consul_offer *o, struct consul_registry *r,
-                      const struct consul_containers *c);
+                      const struct agent_parts *parts);
 /* Follow the registry and the containers. Returns true if it has changed `local`, and dropped the
  * services of groups from it. It reports a change of health alone as AGENT_OFFER_CHANGED. */
 bool consul_offer_update(struct consul_offer *o, struct consul_registry *r,
-                         const struct consul_containers *c);
+                         const struct agent_parts *parts);
 
 /* Refuse a service whose port a file or a container has, or that is too much for a server. */
 int consul_offer_check(const struct consul_offer *o, const struct consul_registry *r,

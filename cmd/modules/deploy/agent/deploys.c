@@ -1,13 +1,17 @@
+/* Deploys in the agent: takes an instance out of use, holds its calls while it restarts, and
+ * watches the new one (deploys.h). */
 #include <stdio.h>
 
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/readiness.h"
+#include "cmd/agent/local/parts.h"
 #include "cmd/agent/state/uplink.h"
 #include "cmd/cli/command.h"
 #include "cmd/modules/deploy/agent/deploy_parts.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 
 #define IDLE_MS   1000  /* between steps while no deploy is in progress */
@@ -121,6 +125,16 @@ static const char *result_of(const struct deploy *d)
     return d->command_ms || d->has_command_ended ? "replaced" : "not run";
 }
 
+static void record_result(const struct deploy *d)
+{
+    const struct node *row = audit_queue_close(drains_audit(d->all->drains), d->id, result_of(d),
+                                               d->state.exit_code, d->detail);
+
+    if (row)
+        log_info("deploy has ended service=%.*s result=%s: by %.*s",
+                 STR_ARG(node_text(row, "service")), result_of(d), STR_ARG(node_text(row, "user")));
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct deploys *all = CONTAINER(t, struct deploys, task);
@@ -136,8 +150,7 @@ static void run(struct task *t, unsigned notes)
             deploy_step(d, d->state.phase == DEPLOY_FAILED && is_removed ? DEPLOY_DISMISSED : 0);
             deploy_report_step(d);
             if (d->state.phase >= DEPLOY_RECOVERING)
-                audit_queue_close_deploy(drains_audit(all->drains), d->id, result_of(d),
-                                         d->state.exit_code, d->detail);
+                record_result(d);
         }
         if (d->state.phase < DEPLOY_FAILED)
             pause_ms = READINESS_POLL_MS;
@@ -250,7 +263,7 @@ static void load_one(struct deploys *all, const struct node *n)
     (void)deploy_apply_hold(d);
 }
 
-void deploys_reload(struct deploys *all)
+static void reload(struct deploys *all)
 {
     struct state_json saved;
     const struct node *list;
@@ -478,7 +491,7 @@ int deploys_handle(struct deploys *all, const struct node *request, const struct
         return -1;
     if (!d) {
         d = begin(all, request, is_waiting);
-        audit_queue_open_deploy(drains_audit(all->drains), d->id, d->text, user);
+        audit_queue_open(drains_audit(all->drains), d->id, d->text, user);
     }
     d->pid = d->lease_ms ? 0 : user->pid;
     d->heard_ms = deploy_now_ms(d);
@@ -496,14 +509,16 @@ int deploys_handle(struct deploys *all, const struct node *request, const struct
     return 0;
 }
 
-/* ---- other parts of the agent ---- */
+/* ---- the hooks ---- */
 
-bool deploys_accept(struct deploys *all, struct str service)
+/* End the failed deploys of a service, or of all if it is empty. */
+static bool undrain(void *self, struct str service)
 {
+    struct deploys *all = self;
     const struct service_name name = service_name_read(service);
     bool has_one = false;
 
-    for (struct deploy *d = all ? all->first : NULL; d; d = d->next) {
+    for (struct deploy *d = all->first; d; d = d->next) {
         if (!has_failed(d) || (service.n && !deploy_names_overlap(&d->name, &name)))
             continue;
         if (service.n)
@@ -514,9 +529,11 @@ bool deploys_accept(struct deploys *all, struct str service)
     return has_one;
 }
 
-enum instance_effect deploys_effect(const struct deploys *all, const struct local_service *s)
+static enum instance_effect find_effect(const void *self, const struct local_service *s)
 {
-    for (const struct deploy *d = all ? all->first : NULL; d; d = d->next) {
+    const struct deploys *all = self;
+
+    for (const struct deploy *d = all->first; d; d = d->next) {
         if (!deploy_phases[d->state.phase].is_aside || !service_name_is(&d->name, s))
             continue;
         if (d->state.phase == DEPLOY_RUNNING && !deploy_holds(&d->state, deploy_now_ms(d)))
@@ -526,9 +543,11 @@ enum instance_effect deploys_effect(const struct deploys *all, const struct loca
     return EFFECT_NONE;
 }
 
-void deploys_problems(const struct deploys *all, struct problems *p)
+static void add_problems(const void *self, struct problems *p)
 {
-    for (const struct deploy *d = all ? all->first : NULL; d; d = d->next) {
+    const struct deploys *all = self;
+
+    for (const struct deploy *d = all->first; d; d = d->next) {
         if (has_failed(d))
             problems_add(
                 p, PROBLEM_DEPLOY_FAILED,
@@ -546,24 +565,31 @@ void deploys_problems(const struct deploys *all, struct problems *p)
     }
 }
 
-struct deploys *deploys_new(struct agent_state *a, struct health *h, struct drains *drains)
+static void on_event(void *self, enum module_event event)
+{
+    if (event == MODULE_TAKE_OVER)
+        reload(self);
+}
+
+static void *open_module(struct agent_parts *a, struct err *err)
 {
     struct deploys *all = MEM_NEW(struct deploys);
 
-    all->agent = a;
-    all->health = h;
-    all->drains = drains;
-    task_init(&all->task, a->loop, run);
+    (void)err; /* it cannot fail */
+    all->agent = a->state;
+    all->health = a->health;
+    all->drains = a->drains;
+    task_init(&all->task, a->state->loop, run);
     timer_init(&all->timer, &all->task, 1);
-    deploys_reload(all);
+    reload(all);
     return all;
 }
 
 /* The ports stay held: a successor releases them. */
-void deploys_free(struct deploys *all)
+static void close_module(void *self)
 {
-    if (!all)
-        return;
+    struct deploys *all = self;
+
     while (all->first)
         drop(&all->first);
     map_done(&all->agent->held_ports);
@@ -572,3 +598,14 @@ void deploys_free(struct deploys *all)
     task_forget(&all->task);
     mem_free(all);
 }
+
+const struct agent_module deploy_agent = {
+    .stage = MODULE_WITH_HEALTH,
+    .open = open_module,
+    .close = close_module,
+    .on_event = on_event,
+    .effect = find_effect,
+    .undrain = undrain,
+    .pages = deploy_pages,
+    .problems = add_problems,
+};

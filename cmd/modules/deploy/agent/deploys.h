@@ -21,20 +21,12 @@
 
 #include "cmd/agent/config/module.h"
 #include "cmd/agent/health/audit_queue.h"
-#include "mesh/base/buf.h"
-#include "mesh/base/err.h"
-#include "mesh/schema/model.h"
+#include "cmd/agent/local/page_input.h"
 
-struct agent_state;
-struct drains;
-struct health;
-struct node;
-struct problems;
+struct deploys;
 
-struct deploys *deploys_new(struct agent_state *a, struct health *h, struct drains *drains);
-void deploys_free(struct deploys *all);
-/* Replace the deploys with the saved ones, after another process may have changed them. */
-void deploys_reload(struct deploys *all);
+extern const struct agent_module deploy_agent;
+extern const struct page deploy_pages[];
 
 /* What the state of a deploy means to the sender of a request. */
 enum deploy_answer {
@@ -55,8 +47,3 @@ int deploys_handle(struct deploys *all, const struct node *request, const struct
  * a mistyped member or a reused id must be rejected. */
 int deploys_check_waiting(const struct deploys *all, const struct node *request,
                           struct err *err) MUST_USE;
-/* End the failed deploys of a service, or of all if it is empty. False: there is none. */
-bool deploys_accept(struct deploys *all, struct str service);
-
-enum instance_effect deploys_effect(const struct deploys *all, const struct local_service *s);
-void deploys_problems(const struct deploys *all, struct problems *p);

@@ -1,12 +1,27 @@
+/* Docker and Podman in the agent: makes services of containers, by the label weft.service and by
+ * their names in the key `containers`, and tells the guard which containers run.
+ *
+ * Flow:      the watcher reports the running containers (container_feed.h). Each one with a label
+ *            that container_services in agent.ini allows becomes a section of services.d, with a
+ *            port of its own at which the agent listens. These services follow those of the files
+ *            in the agent's `local`. The list is saved beside the agent's socket, so that a restart
+ *            keeps services, ports and guards. The list also tells in which container the
+ *            application of another service is, for its guard.
+ * Errors:    a container whose labels cannot be used is left out, and is a problem; it may be
+ *            closed (mislabelled.h). Without the watcher the services stay, but their addresses no
+ *            longer give an identity.
+ * Ownership: it sets the agent's `runtimes`, and owns the services that it adds.
+ */
 #include "cmd/modules/docker/agent/container_services.h"
 
 #include <string.h>
 
 #include "cmd/agent/config/caller_keys.h"
+#include "cmd/agent/local/parts.h"
 #include "cmd/agent/state/coverage.h"
-#include "cmd/agent/state/state.h"
 #include "cmd/modules/docker/agent/container_feed.h"
 #include "cmd/modules/docker/agent/container_verdicts.h"
+#include "cmd/modules/docker/agent/mislabelled.h"
 #include "cmd/modules/docker/agent/vacancies.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/hash.h"
@@ -369,8 +384,8 @@ static void load(struct container_services *c)
     if (file_read(buf_cstr(&c->path), &text, &ignored) == 0 &&
         container_list_parse(buf_str(&text), &c->runtimes.list, &ignored) == 0)
         c->listed_ms = INT64_MAX;
-    container_verdicts_apply(c->verdicts,
-                             &c->runtimes.list);  /* releases up to 0.7.0 kept only this list */
+    /* Releases up to 0.7.0 kept only this list. */
+    container_verdicts_apply(c->verdicts, &c->runtimes.list);
     c->is_consulted = c->runtimes.list.count > 0; /* until the rules of the services are known */
     buf_done(&text);
 }
@@ -430,25 +445,28 @@ void container_services_follow_allocations(struct container_services *c, bool is
     follow_need(c);
 }
 
-void container_services_add(struct container_services *c)
+/* After a new address, the next update makes the services anew. */
+static void on_event(void *self, enum module_event event)
 {
-    c->file_count = c->agent->local.service_count;
-    follow_need(c);
-    fill(c);
-}
+    struct container_services *c = self;
 
-void container_services_renew(struct container_services *c)
-{
+    if (event != MODULE_ADDRESS)
+        return;
     buf_clear(&c->applied);
     c->is_new = true;
 }
 
-bool container_services_update(struct container_services *c)
+static bool add_services(void *self, bool is_new)
 {
+    struct container_services *c = self;
     struct buf now;
     bool has_changed;
 
-    if (vacancies_sweep(&c->vacancies, c->agent)) {
+    if (is_new) {
+        c->file_count = c->agent->local.service_count;
+        follow_need(c);
+    }
+    if (is_new || vacancies_sweep(&c->vacancies, c->agent)) {
         fill(c);
         return true;
     }
@@ -580,9 +598,10 @@ static void close_guessed(const struct container_services *c, const struct refus
         mislabelled_add_port(closed, r->guess.ports[i]);
 }
 
-static size_t list_closed_ports(const struct container_services *c, const struct container *x,
-                                uint16_t out[MISLABELLED_PORTS_MAX])
+static size_t closed_ports(struct runtimes *runtimes, const struct container *x,
+                           uint16_t out[MISLABELLED_PORTS_MAX])
 {
+    const struct container_services *c = CONTAINER(runtimes, struct container_services, runtimes);
     struct mislabelled closed = {0};
     size_t kept = 0;
 
@@ -595,12 +614,6 @@ static size_t list_closed_ports(const struct container_services *c, const struct
             NEXT_SLOT(out, kept, MISLABELLED_PORTS_MAX) = closed.ports[i];
     }
     return kept;
-}
-
-static size_t closed_ports(struct runtimes *r, const struct container *x,
-                           uint16_t out[MISLABELLED_PORTS_MAX])
-{
-    return list_closed_ports(CONTAINER(r, struct container_services, runtimes), x, out);
 }
 
 static struct str why_unlisted(struct runtimes *r)
@@ -641,7 +654,8 @@ static void report_refusal(const struct container_services *c, const struct cont
 {
     const struct refusal *r = map_get(&c->refusals, x->id);
     uint16_t ports[MISLABELLED_PORTS_MAX];
-    const size_t count = r && c->agent->settings.capture ? list_closed_ports(c, x, ports) : 0;
+    const size_t count =
+        r && c->agent->settings.capture ? closed_ports(c->agent->runtimes, x, ports) : 0;
     struct buf closed;
 
     if (!r || (r->why.n == 0 && count == 0))
@@ -678,7 +692,7 @@ static void note_idle_labels(const struct container_services *c, struct problems
         uint16_t closed[MISLABELLED_PORTS_MAX];
 
         if (x->labels && !is_wanted(c) &&
-            !(settings->capture && list_closed_ports(c, x, closed) > 0)) {
+            !(settings->capture && closed_ports(c->agent->runtimes, x, closed) > 0)) {
             problems_note(p,
                           "the labels of container %.*s have no effect, so it is neither a service "
                           "nor guarded: " IDLE_LABELS_REMEDY,
@@ -695,8 +709,10 @@ static void note_idle_labels(const struct container_services *c, struct problems
     }
 }
 
-void container_services_problems(const struct container_services *c, struct problems *p)
+static void add_problems(const void *self, struct problems *p)
 {
+    const struct container_services *c = self;
+
     note_idle_labels(c, p);
     for (size_t i = 0; i < c->runtimes.list.count; i++)
         report_refusal(c, &c->runtimes.list.items[i], p);
@@ -719,10 +735,12 @@ void container_services_problems(const struct container_services *c, struct prob
 
 /* ---- life cycle ---- */
 
-struct container_services *container_services_new(struct agent_state *a)
+static void *open_module(struct agent_parts *parts, struct err *err)
 {
+    struct agent_state *a = parts->state;
     struct container_services *c = MEM_NEW(struct container_services);
 
+    (void)err; /* it cannot fail */
     c->runtimes = (struct runtimes){.consult = consult,
                                     .review = review,
                                     .listed_ms = listed_ms,
@@ -742,8 +760,10 @@ struct container_services *container_services_new(struct agent_state *a)
     return c;
 }
 
-void container_services_free(struct container_services *c)
+static void close_module(void *self)
 {
+    struct container_services *c = self;
+
     c->agent->runtimes = NULL;
     container_feed_free(c->feed);
     container_verdicts_free(c->verdicts);
@@ -758,3 +778,13 @@ void container_services_free(struct container_services *c)
     map_done(&c->sharers);
     mem_free(c);
 }
+
+const struct agent_module docker_agent = {
+    .stage = MODULE_WITH_AGENT,
+    .needs_server = true,
+    .open = open_module,
+    .close = close_module,
+    .on_event = on_event,
+    .add_services = add_services,
+    .problems = add_problems,
+};

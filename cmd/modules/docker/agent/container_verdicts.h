@@ -4,7 +4,7 @@
  * can forget an image that is in use, as Docker with containerd's store does when the image is
  * built again. Labels never change, so such a container keeps its last verdict, also after it, the
  * watcher or the host has restarted. A container that was never judged is refused, and closed
- * (container_services.h).
+ * (container_services.c).
  *
  * Storage:   container-verdicts.json in the state folder.
  * Threads:   the control thread.

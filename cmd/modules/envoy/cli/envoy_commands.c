@@ -77,7 +77,7 @@ static int read_services(struct envoy_host *h, struct err *err)
     struct findings f;
 
     findings_init(&f, &h->arena);
-    h->settings.is_for_envoy = true;
+    h->settings.other_proxy = "Envoy";
     if (services_read(h->settings.config_dir, &h->settings, &(struct addr){0}, &h->arena, &local,
                       &f))
         return command_findings(&f, err);

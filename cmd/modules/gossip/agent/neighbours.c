@@ -1,9 +1,15 @@
-#include "cmd/modules/gossip/agent/neighbours.h"
-
+/* Gossip in the agent: detects failed hosts of its zone by the SWIM protocol. The endpoints of a
+ * dead host are used last within seconds, even while no server is up. Only the server deletes
+ * endpoints.
+ *
+ * Flow:      the server's message has the zone's keys and some members. It is saved in gossip.json,
+ *            so that a host that boots without a server finds the others. The proxy receives the
+ *            list of dead hosts.
+ */
 #include <stdio.h>
 
 #include "cmd/agent/disk/state_file.h"
-#include "cmd/agent/state/state.h"
+#include "cmd/agent/local/parts.h"
 #include "cmd/agent/state/uplink.h"
 #include "cmd/modules/gossip/swim/gossip.h"
 #include "mesh/base/limits.h"
@@ -25,6 +31,23 @@
 #define NAME_BYTES   64u   /* of a host's name in gossip */
 
 enum { NOTE_RECONCILE = 1, NOTE_SAVE = 2, NOTE_TELL = 4 };
+
+extern const struct agent_module gossip_agent;
+
+struct gossip_keys {
+    uint32_t port;
+};
+
+/* clang-format off */
+static const struct field rows[] = {
+    {"gossip_port", FIELD_UINT32, SCHEMA_AT(gossip_keys, port), .flags = FIELD_BOUNDED,
+     .def = GOSSIP_PORT, SCHEMA_BOUNDS(0, UINT16_MAX),
+     .meaning = "UDP and TCP port for gossip, if it is enabled in the zone of this host. 0 "
+                "excludes the host."},
+};
+/* clang-format on */
+
+static SCHEMA(schema, "[agent]", gossip_keys, rows);
 
 /* The last "gossip" message of the server. */
 struct zone_config {
@@ -97,6 +120,38 @@ static void on_dead(struct neighbours *n, const struct swim_member *m)
                  h->name);
     else
         log_info("host has stopped, its endpoints are used last host=%s", h->name);
+}
+
+/* Return the "region/zone" part of a locality. */
+static struct str zone_of(struct str text)
+{
+    struct locality l = locality_of(text);
+
+    return l.zone.n ? str_sub(text, 0, l.region.n + 1 + l.zone.n) : l.region;
+}
+
+/* The first message of a session also has the port and the zone. */
+static void report_away(const struct neighbours *n, bool is_first)
+{
+    const struct agent_state *a = n->agent;
+    const struct map_entry *e;
+    struct json_writer w;
+    struct buf body;
+
+    if (n->port == 0)
+        return;
+    buf_init(&body, LIMIT_SYNC_FRAME_BYTES);
+    w = message_begin(&body, MESSAGE_GOSSIP);
+    if (is_first) {
+        json_uint(&w, "port", n->port);
+        json_str(&w, "zone", zone_of(a->settings.locality));
+    }
+    json_array(&w, "away");
+    for (size_t i = 0; (e = map_each(&n->away, &i));)
+        json_str(&w, NULL, e->key);
+    json_end(&w);
+    json_end(&w);
+    a->uplink->send(a->uplink, &body);
 }
 
 static void on_member_changed(void *arg, const struct swim_member *m, enum swim_state before)
@@ -311,15 +366,17 @@ static void mark_alive(struct neighbours *n, struct str id)
     update_proxy(n);
 }
 
-void neighbours_handle(struct neighbours *n, const struct node *msg)
+static void receive(void *self, const struct message *m)
 {
+    struct neighbours *n = self;
+    const struct node *msg = m->root;
     struct zone_config config;
     bool is_same;
 
-    if (n->is_leaving || n->port == 0)
+    if (m->type != MESSAGE_GOSSIP || n->is_leaving || n->port == 0)
         return;
     if (node_is_true(msg, "ask")) {
-        neighbours_report(n, false);
+        report_away(n, false);
         return;
     }
     if (node_get(msg, STR("alive"))) {
@@ -390,16 +447,19 @@ static void run(struct task *t, unsigned notes)
         save(n);
     if (notes & NOTE_TELL) {
         update_proxy(n);
-        neighbours_report(n, false);
+        report_away(n, false);
     }
 }
 
-struct neighbours *neighbours_new(struct agent_state *a, uint16_t port)
+static void *open_module(struct agent_parts *parts, struct err *err)
 {
+    struct agent_state *a = parts->state;
+    const struct gossip_keys *keys = agent_module_settings(&a->settings, &gossip_agent);
     struct neighbours *n = MEM_NEW(struct neighbours);
 
+    (void)err; /* it cannot fail */
     n->agent = a;
-    n->port = port;
+    n->port = (uint16_t)keys->port;
     map_init(&n->away);
     task_init(&n->task, a->loop, run);
     timer_init(&n->reconcile, &n->task, NOTE_RECONCILE);
@@ -410,10 +470,11 @@ struct neighbours *neighbours_new(struct agent_state *a, uint16_t port)
     return n;
 }
 
-void neighbours_free(struct neighbours *n)
+/* It announces no leave, so that a successor can continue. */
+static void close_module(void *self)
 {
-    if (!n)
-        return;
+    struct neighbours *n = self;
+
     if (n->is_on && n->save.at_ms && !n->agent->is_replaced)
         save(n);
     gossip_free(n->gossip);
@@ -426,9 +487,13 @@ void neighbours_free(struct neighbours *n)
     mem_free(n);
 }
 
-void neighbours_leave(struct neighbours *n)
+static void on_event(void *self, enum module_event event)
 {
-    if (!n || n->is_leaving)
+    struct neighbours *n = self;
+
+    if (event == MODULE_SESSION)
+        report_away(n, true);
+    if (event != MODULE_STOP || n->is_leaving)
         return;
     if (n->is_on)
         save(n);
@@ -438,37 +503,6 @@ void neighbours_leave(struct neighbours *n)
 }
 
 /* ---- reports ---- */
-
-/* Return the "region/zone" part of a locality. */
-static struct str zone_of(struct str text)
-{
-    struct locality l = locality_of(text);
-
-    return l.zone.n ? str_sub(text, 0, l.region.n + 1 + l.zone.n) : l.region;
-}
-
-void neighbours_report(const struct neighbours *n, bool is_first)
-{
-    const struct agent_state *a = n->agent;
-    const struct map_entry *e;
-    struct json_writer w;
-    struct buf body;
-
-    if (n->port == 0)
-        return;
-    buf_init(&body, LIMIT_SYNC_FRAME_BYTES);
-    w = message_begin(&body, MESSAGE_GOSSIP);
-    if (is_first) {
-        json_uint(&w, "port", n->port);
-        json_str(&w, "zone", zone_of(a->settings.locality));
-    }
-    json_array(&w, "away");
-    for (size_t i = 0; (e = map_each(&n->away, &i));)
-        json_str(&w, NULL, e->key);
-    json_end(&w);
-    json_end(&w);
-    a->uplink->send(a->uplink, &body);
-}
 
 static void count_states(const struct neighbours *n, size_t counts[SWIM_STATES])
 {
@@ -480,18 +514,19 @@ static void count_states(const struct neighbours *n, size_t counts[SWIM_STATES])
         counts[swim_at(s, i)->state]++;
 }
 
-void neighbours_json(const struct neighbours *n, struct json_writer *w, const char *name)
+static void write_status(const void *self, struct json_writer *w)
 {
+    const struct neighbours *n = self;
     size_t counts[SWIM_STATES];
     char text[ADDR_TEXT_MAX];
     const struct map_entry *e;
 
     if (!n || !n->is_on) {
-        json_null(w, name);
+        json_null(w, "gossip");
         return;
     }
     count_states(n, counts);
-    json_object(w, name);
+    json_object(w, "gossip");
     json_str(w, "zone", n->config.zone);
     json_uint(w, "alive", counts[SWIM_IS_ALIVE]);
     json_uint(w, "suspect", counts[SWIM_IS_SUSPECT]);
@@ -509,22 +544,25 @@ void neighbours_json(const struct neighbours *n, struct json_writer *w, const ch
     json_end(w);
 }
 
-void neighbours_problems(const struct neighbours *n, struct problems *p)
+static void add_problems(const void *self, struct problems *p)
 {
-    if (n && n->problem[0])
+    const struct neighbours *n = self;
+
+    if (n->problem[0])
         problems_add(
             p, PROBLEM_GOSSIP_PORT,
             "this host does not watch its neighbours: %s; free the port, or set gossip_port",
             n->problem);
 }
 
-void neighbours_metrics(const struct neighbours *n, struct buf *out)
+static void write_metrics(const void *self, struct buf *out)
 {
     static const char *const names[SWIM_STATES] = {"alive", "suspect", "dead", "left"};
+    const struct neighbours *n = self;
     const struct swim_stats *stats;
     size_t counts[SWIM_STATES];
 
-    if (!n || !n->gossip)
+    if (!n->gossip)
         return;
     stats = swim_stats(gossip_swim(n->gossip));
     count_states(n, counts);
@@ -542,3 +580,15 @@ void neighbours_metrics(const struct neighbours *n, struct buf *out)
     buf_printf(out, "weft_gossip_refused_total %llu\n",
                (unsigned long long)gossip_refused(n->gossip));
 }
+
+const struct agent_module gossip_agent = {
+    .stage = MODULE_WITH_LINK,
+    .open = open_module,
+    .close = close_module,
+    .on_event = on_event,
+    .settings = &schema,
+    .receive = receive,
+    .status = write_status,
+    .problems = add_problems,
+    .metrics = write_metrics,
+};

@@ -1,4 +1,4 @@
-/* Zones in which an operator has enabled gossip (neighbours.h). The server keeps
+/* Zones in which an operator has enabled gossip (neighbours.c). The server keeps
  * the keys, sends them to the agents over mutual TLS, and gives each agent some seed members. It is
  * not a member itself.
  *

@@ -10,10 +10,9 @@
  */
 #pragma once
 
-#include "cmd/agent/certs/certs.h"
 #include "mesh/schema/model.h"
 
-#define GRPC_FILES_REFRESH_S CERTS_REREAD_S /* as a bootstrap file tells programs */
+#define GRPC_FILES_REFRESH_S 10 /* how often a bootstrap file makes programs read them */
 
 struct creds;
 struct grpc_files;

@@ -1,21 +1,33 @@
+/* Proxyless gRPC in the agent: serves xDS to the gRPC programs of this host, by which they find
+ * services and balance load, and gives them their certificates.
+ *
+ * Flow:      the xDS server requests resources, which are built from the snapshot.
+ * Access:    every local program may connect. It gets the rules of its service
+ *            (mesh/schema/caller_key.h), by the user at the other end of the socket. Only the user
+ *            of a service with direct_grpc gets keys (grpc_files.h).
+ */
 #include "cmd/modules/grpc/agent/xds.h"
 
 #include <sys/socket.h>
 
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/certs/user_folder.h"
-#include "cmd/agent/state/state.h"
+#include "cmd/agent/local/page_input.h"
+#include "cmd/agent/local/parts.h"
 #include "cmd/modules/grpc/agent/grpc_files.h"
 #include "cmd/modules/grpc/agent/xds_grpc.h"
 #include "cmd/modules/xds/xds_server.h"
+#include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/document/settings.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/rpc/serve.h"
 #include "proxy/worker/owner.h"
 
-#define SOCKET_MODE 0666 /* every user of this host */
+#define SOCKET_MODE 0666                                 /* every user of this host */
+#define REREAD_MS   (GRPC_FILES_REFRESH_S * 1000 + 5000) /* with a margin */
 
 struct xds {
     struct agent_state *agent;
@@ -26,6 +38,54 @@ struct xds {
     struct owners *owners;
     struct map sets; /* cluster -> struct endpoint_set *, those that are newer than the snapshot */
 };
+
+extern const struct agent_module grpc_agent;
+
+/* ---- settings ---- */
+
+struct grpc_keys {
+    struct addr xds; /* family 0: off */
+};
+
+/* clang-format off */
+static const struct field rows[] = {
+    {"xds", FIELD_ADDRESS, SCHEMA_AT(grpc_keys, xds), .flags = FIELD_MAY_BE_OFF,
+     .meaning = "Loopback address for gRPC programs that cannot use the socket /run/weft/xds.sock, "
+                "such as 127.0.0.1:15010. By default off."},
+};
+/* clang-format on */
+
+static SCHEMA(schema, "[agent]", grpc_keys, rows);
+
+static int check_settings(struct agent_settings *s, struct err *err)
+{
+    const struct grpc_keys *keys = agent_module_settings(s, &grpc_agent);
+
+    if (keys->xds.family && !addr_is_loopback(&keys->xds))
+        return err_set(err, ERR_INVALID,
+                       "xds: programs of this host alone may use it, so it is a loopback address, "
+                       "such as 127.0.0.1:15010");
+    agent_settings_add_listener(s, &keys->xds);
+    return 0;
+}
+
+static void check_service(const struct agent_settings *settings, const struct local_set *before,
+                          const struct local_service *s, struct str file,
+                          const struct settings_section *at, struct findings *f)
+{
+    const struct node *keys = *(const struct node *const *)at->values;
+
+    (void)before;
+    if (s->connects && (!node_text(keys, "run_as").n || node_text(keys, "unit").n ||
+                        node_text(keys, "containers").n))
+        settings_report(f, file, at, "direct_grpc", FIND_CONFLICT,
+                        "service %.*s: direct_grpc needs run_as, without unit or containers, "
+                        "because the key is given to a user",
+                        STR_ARG(s->name));
+    if (s->connects && settings->standalone_dir)
+        settings_report(f, file, at, "direct_grpc", FIND_VALUE,
+                        "service %.*s: direct_grpc needs a server", STR_ARG(s->name));
+}
 
 /* ---- clients ---- */
 
@@ -144,23 +204,35 @@ static void list(void *arg, const struct xds_peer *who, struct str name)
     json_end(&l->json);
 }
 
-void xds_json(struct xds *x, struct buf *out)
+static void page_xds(struct agent_parts *a, struct serve_request *r)
 {
-    struct listing l = {.xds = x, .json = json_writer(out)};
+    struct xds *x = agent_module_state(a->state, &grpc_agent);
+    struct buf b;
+    struct listing l = {.xds = x, .json = json_writer(&b)};
 
+    buf_init(&b, LIMIT_APPLY_BYTES);
     json_array(&l.json, NULL);
     for (size_t i = 0; x && i < COUNT(x->servers); i++) {
         if (x->servers[i])
             xds_server_each(x->servers[i], list, &l);
     }
     json_end(&l.json);
+    buf_addc(&b, '\n');
+    serve_answer(r, 200, "application/json", buf_str(&b));
+    buf_done(&b);
 }
+
+static const struct page pages[] = {
+    {"/xds", ON(SOCKET) | ON(ADMIN), page_xds,
+     .what = "The services that gRPC programs resolve by xDS, and whether they connect directly."},
+    {0},
+};
 
 /* ---- updates ---- */
 
-void xds_notify(struct xds *x)
+static void notify_clients(struct xds *x)
 {
-    for (size_t i = 0; x && i < COUNT(x->servers); i++) {
+    for (size_t i = 0; i < COUNT(x->servers); i++) {
         if (x->servers[i])
             xds_server_invalidate(x->servers[i]);
     }
@@ -176,10 +248,11 @@ static void forget_sets(struct xds *x)
     map_init(&x->sets);
 }
 
-void xds_set_endpoints(struct xds *x, struct endpoint_set *set)
+static void set_endpoints(void *self, struct endpoint_set *set)
 {
-    if (x)
-        part_unref(map_put(&x->sets, set->cluster, part_ref(set)));
+    struct xds *x = self;
+
+    part_unref(map_put(&x->sets, set->cluster, part_ref(set)));
 }
 
 /* Write the certificate files. Returns true if a service has received its first certificate. */
@@ -198,20 +271,33 @@ static bool write_files(struct xds *x)
     return is_news;
 }
 
-void xds_refresh_files(struct xds *x)
+static int64_t reread_ms(const void *self)
 {
-    if (x && write_files(x))
-        xds_notify(x);
+    const struct xds *x = self;
+
+    for (size_t i = 0; i < x->agent->self.service_count; i++) {
+        if (x->agent->self.services[i].connects)
+            return REREAD_MS;
+    }
+    return 0;
 }
 
-void xds_follow(struct xds *x)
+static void follow_snapshot(struct xds *x)
 {
-    if (!x)
-        return;
     forget_sets(x);
     grpc_files_prune(x->files, &x->agent->self);
     (void)write_files(x); /* all clients are updated in any case */
-    xds_notify(x);
+    notify_clients(x);
+}
+
+static void on_event(void *self, enum module_event event)
+{
+    const bool is_for_files = event == MODULE_CERTS || event == MODULE_PERIOD;
+
+    if (event == MODULE_SNAPSHOT)
+        follow_snapshot(self);
+    else if (event == MODULE_ENDPOINTS || (is_for_files && write_files(self)))
+        notify_clients(self);
 }
 
 /* ---- setup ---- */
@@ -250,33 +336,10 @@ static int open_address(struct xds *x, const struct addr *at, const struct xds_s
     return 0;
 }
 
-struct xds *xds_new(struct agent_state *a, const struct certs *certs, const struct addr *at,
-                    struct err *err)
+static void close_module(void *self)
 {
-    struct xds *x = MEM_NEW(struct xds);
-    const struct xds_server_options o = {.clients = "a gRPC program", .find = find, .arg = x};
-    struct arena paths;
+    struct xds *x = self;
 
-    x->agent = a;
-    x->certs = certs;
-    x->owners = owners_new();
-    map_init(&x->sets);
-    arena_init(&paths);
-    x->files = grpc_files_new(user_folder_beside(a->settings.socket_path, XDS_FILES, &paths));
-    open_socket(x, user_folder_beside(a->settings.socket_path, XDS_SOCKET, &paths), &o);
-    arena_done(&paths);
-    if (open_address(x, at, &o, err)) {
-        xds_free(x);
-        return NULL;
-    }
-    xds_follow(x);
-    return x;
-}
-
-void xds_free(struct xds *x)
-{
-    if (!x)
-        return;
     for (size_t i = 0; i < COUNT(x->servers); i++)
         xds_server_free(x->servers[i]);
     grpc_files_free(x->files);
@@ -287,18 +350,59 @@ void xds_free(struct xds *x)
     mem_free(x);
 }
 
-static void note_client(void *has_clients, const struct xds_peer *who, struct str name)
+static void *open_module(struct agent_parts *parts, struct err *err)
+{
+    struct agent_state *a = parts->state;
+    const struct grpc_keys *keys = agent_module_settings(&a->settings, &grpc_agent);
+    struct xds *x = MEM_NEW(struct xds);
+    const struct xds_server_options o = {.clients = "a gRPC program", .find = find, .arg = x};
+    struct arena paths;
+
+    x->agent = a;
+    x->certs = parts->certs;
+    x->owners = owners_new();
+    map_init(&x->sets);
+    arena_init(&paths);
+    x->files = grpc_files_new(user_folder_beside(a->settings.socket_path, XDS_FILES, &paths));
+    open_socket(x, user_folder_beside(a->settings.socket_path, XDS_SOCKET, &paths), &o);
+    arena_done(&paths);
+    if (open_address(x, &keys->xds, &o, err)) {
+        close_module(x);
+        return NULL;
+    }
+    follow_snapshot(x);
+    return x;
+}
+
+static void note_client(void *has, const struct xds_peer *who, struct str name)
 {
     (void)who;
     (void)name;
-    *(bool *)has_clients = true;
+    *(bool *)has = true;
 }
 
-bool xds_has_clients(const struct xds *x)
+static bool has_clients(const void *self)
 {
-    bool has_clients = false;
+    const struct xds *x = self;
+    bool has = false;
 
-    for (size_t i = 0; x && i < COUNT(x->servers) && x->servers[i]; i++)
-        xds_server_each(x->servers[i], note_client, &has_clients);
-    return has_clients;
+    for (size_t i = 0; i < COUNT(x->servers); i++) {
+        if (x->servers[i])
+            xds_server_each(x->servers[i], note_client, &has);
+    }
+    return has;
 }
+
+const struct agent_module grpc_agent = {
+    .stage = MODULE_WITH_LINK,
+    .open = open_module,
+    .close = close_module,
+    .on_event = on_event,
+    .settings = &schema,
+    .check_settings = check_settings,
+    .check_service = check_service,
+    .set_endpoints = set_endpoints,
+    .needs_subscriptions = has_clients,
+    .reread_ms = reread_ms,
+    .pages = pages,
+};

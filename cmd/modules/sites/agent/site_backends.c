@@ -1,6 +1,14 @@
-#include "cmd/modules/sites/agent/site_backends.h"
-
+/* Published sites in the agent: checks whether their backends outside the mesh accept connections,
+ * and gives health checks the host name that visitors send (site_check.h).
+ *
+ * Flow:      a gateway tests each such address (mesh/os/half_open.h) when it is new, then once a
+ *            minute, and more often while that fails. The result goes to the server
+ *            (cmd/modules/sites/server/site_problems.h), and does not affect balancing.
+ * Limits:    backends with a DNS name or a unix socket are not checked.
+ */
+#include "cmd/agent/local/parts.h"
 #include "cmd/agent/ports/app_ports.h"
+#include "cmd/modules/sites/agent/site_check.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/kinds/site.h"
@@ -143,10 +151,11 @@ static void run(struct task *t, unsigned notes)
         agent_notify(all->agent, AGENT_STATUS_CHANGED);
 }
 
-struct site_backends *site_backends_new(const struct agent_parts *a)
+static void *open_module(struct agent_parts *a, struct err *err)
 {
     struct site_backends *all = MEM_NEW(struct site_backends);
 
+    (void)err; /* it cannot fail */
     all->agent = a->state;
     all->app_ports = a->app_ports;
     task_init(&all->task, a->state->loop, run);
@@ -154,8 +163,9 @@ struct site_backends *site_backends_new(const struct agent_parts *a)
     return all;
 }
 
-void site_backends_free(struct site_backends *all)
+static void close_module(void *self)
 {
+    struct site_backends *all = self;
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(&all->by_host, &i));)
@@ -166,9 +176,12 @@ void site_backends_free(struct site_backends *all)
     mem_free(all);
 }
 
-void site_backends_follow(struct site_backends *all)
+static void on_event(void *self, enum module_event event)
 {
-    task_wake(&all->task, NOTE_FOLLOW);
+    struct site_backends *all = self;
+
+    if (event == MODULE_SNAPSHOT)
+        task_wake(&all->task, NOTE_FOLLOW);
 }
 
 static void list_backends(const struct site_backends *all, bool is_open, struct buf *out)
@@ -183,8 +196,10 @@ static void list_backends(const struct site_backends *all, bool is_open, struct 
     }
 }
 
-void site_backends_write(const struct site_backends *all, struct json_writer *w)
+/* The closed backends include the ports of services at which nothing listens. */
+static void describe_host(const void *self, struct json_writer *w)
 {
+    const struct site_backends *all = self;
     struct buf words;
 
     buf_init(&words, LIMIT_OBJECT_BYTES);
@@ -197,3 +212,12 @@ void site_backends_write(const struct site_backends *all, struct json_writer *w)
     json_str_if(w, "closedBackends", buf_str(&words));
     buf_done(&words);
 }
+
+const struct agent_module sites_agent = {
+    .stage = MODULE_WITH_AGENT,
+    .open = open_module,
+    .close = close_module,
+    .on_event = on_event,
+    .checks = &site_check_adapter,
+    .describe_host = describe_host,
+};

@@ -7,7 +7,7 @@
  *            a boot from a copy in the state folder. It stays while no server answers, and is
  *            deleted when a server refuses it.
  * Access:    only the service's run_as user can read the files (user_folder.h).
- * Ownership: the agent owns it.
+ * Ownership: module.c owns it.
  * Errors:    the problem jwt-missing.
  * Threads:   the control thread.
  */

@@ -5,7 +5,7 @@
  *            does not read gets the newest when it resumes.
  * Access:    every local program may connect. It is served only if the user at the other end is the
  *            run_as user of such a service, and for as long as that holds.
- * Ownership: the agent owns it.
+ * Ownership: module.c owns it.
  * Errors:    the problem workload-api.
  * Threads:   the control thread.
  * Limits:    WORKLOAD_STREAMS_MAX, WORKLOAD_CONNECTIONS_MAX.

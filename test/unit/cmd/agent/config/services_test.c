@@ -567,6 +567,32 @@ TEST(credentials_are_not_for_one_unit_of_a_user_or_a_standalone_agent)
     }
 }
 
+TEST(direct_grpc_needs_only_a_user_and_a_server)
+{
+    static const struct {
+        const char *text;
+        bool is_standalone;
+        size_t errors;
+    } cases[] = {
+        {ORDERS "direct_grpc = true\n", false, 0},
+        {ORDERS "direct_grpc = true\n", true, 1},
+        {ORDERS "direct_grpc = true\nunit = a\n", false, 1},
+        {ORDERS "direct_grpc = true\ncontainers = 10.9.0.0/24\n", false, 1},
+        {"[service a]\nport = 80\ndirect_grpc = true\n", false, 1},
+    };
+
+    for (size_t i = 0; i < COUNT(cases); i++) {
+        struct reading x;
+
+        reading_init(&x);
+        x.settings.standalone_dir = cases[i].is_standalone ? x.dir : NULL;
+        write_file(&x, "a.ini", cases[i].text);
+        read_all(&x);
+        CHECK_INT(findings_errors_besides(&x.f, FIND_REFERENCE), cases[i].errors);
+        reading_done(&x);
+    }
+}
+
 TEST(instances_have_the_same_credentials)
 {
     check_refused(FIRST SECOND "run_as = 52002\njwt.a = a\n", FIND_CONFLICT, 10, "all instances");

@@ -1,4 +1,5 @@
 /* Registrations by Consul's API: what is refused, and which services the others become. */
+#include "cmd/agent/local/parts.h"
 #include "cmd/modules/consul/agent/offer.h"
 
 #include <stdlib.h>
@@ -31,14 +32,13 @@ struct host {
     struct err err;
 };
 
-static const struct consul_containers no_containers;
-
 static void on_event(struct agent *a, enum agent_event event)
 {
     struct host *h = (struct host *)a;
 
     if (event == AGENT_SOURCE_CHANGED)
-        h->applied += consul_offer_update(h->offer, h->registry, &no_containers);
+        h->applied +=
+            consul_offer_update(h->offer, h->registry, &(struct agent_parts){.state = &h->state});
 }
 
 static void start_registry(struct host *h)
@@ -51,7 +51,7 @@ static void start_registry(struct host *h)
               0);
     h->registry = consul_registry_new(&h->state);
     h->offer = consul_offer_new(&h->state);
-    consul_offer_add(h->offer, h->registry, &no_containers);
+    consul_offer_add(h->offer, h->registry, &(struct agent_parts){.state = &h->state});
     consul_registry_start(h->registry, &h->tools);
 }
 

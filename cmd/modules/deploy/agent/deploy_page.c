@@ -1,17 +1,11 @@
-/* Deploys in the agent: the page /deploy takes an instance out of use, holds its calls while it
- * restarts, and watches the new one. */
-#include "cmd/agent/local/admin.h"
-#include "cmd/agent/local/page.h"
+/* The page /deploy, by which the command line and pipelines begin, follow and end a deploy. */
+#include "cmd/agent/local/held_replies.h"
 #include "cmd/agent/local/page_input.h"
 #include "cmd/agent/local/parts.h"
 #include "cmd/modules/deploy/agent/deploys.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "proxy/rpc/serve.h"
-
-extern const struct agent_module deploy_agent;
-
-/* ---- the page ---- */
 
 #define ROWS(...) ((const struct request_member[]){__VA_ARGS__, {0}})
 
@@ -93,57 +87,12 @@ static void post_deploy(struct agent_parts *a, struct serve_request *r, const st
                             deploys_check_waiting(deploys_of(a), request, &err)))
         refuse_deploy(r, &err);
     else
-        admin_hold_reply(a->admin, r, MAX(q->wait_ms, 0), reply_to_deploy);
+        held_replies_add(a->held, r, MAX(q->wait_ms, 0), reply_to_deploy);
     arena_done(&arena);
 }
 
-static const struct page pages[] = {
+const struct page deploy_pages[] = {
     {"/deploy", ON(SOCKET), .change = post_deploy, .input = &input,
      .what = "POST begins, follows or ends a [deploy](http-api.md#deploys)."},
     {0},
-};
-
-/* ---- the hooks ---- */
-
-static void *open_module(struct agent_parts *a, struct err *err)
-{
-    (void)err; /* it cannot fail */
-    return deploys_new(a->state, a->health, a->drains);
-}
-
-static void close_module(void *self)
-{
-    deploys_free(self);
-}
-
-static void on_event(void *self, enum module_event event)
-{
-    if (event == MODULE_TAKE_OVER)
-        deploys_reload(self);
-}
-
-static enum instance_effect find_effect(const void *self, const struct local_service *s)
-{
-    return deploys_effect(self, s);
-}
-
-static bool undrain(void *self, struct str service)
-{
-    return deploys_accept(self, service);
-}
-
-static void add_problems(const void *self, struct problems *p)
-{
-    deploys_problems(self, p);
-}
-
-const struct agent_module deploy_agent = {
-    .stage = MODULE_WITH_HEALTH,
-    .open = open_module,
-    .close = close_module,
-    .on_event = on_event,
-    .effect = find_effect,
-    .undrain = undrain,
-    .pages = pages,
-    .problems = add_problems,
 };
