@@ -11,14 +11,12 @@
 
 #include "cmd/cli/call.h"
 #include "cmd/cli/command.h"
-#include "cmd/server/api/api.h"
 #include "cmd/server/api/routes/control_metrics.h"
 #include "cmd/server/api/dispatch/dispatch.h"
 #include "cmd/server/auth/lapses.h"
 #include "cmd/server/auth/local_user.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/own_certificate.h"
-#include "cmd/server/offline/config_path.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/ownership.h"
 #include "cmd/server/offline/passphrase.h"
@@ -34,9 +32,7 @@
 #include "mesh/base/backoff.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
-#include "mesh/base/mem.h"
 #include "mesh/base/secret.h"
-#include "mesh/document/settings.h"
 #include "mesh/os/confine.h"
 #include "mesh/os/core_dump.h"
 #include "mesh/os/crash.h"
@@ -318,7 +314,7 @@ static int set_agent_port(void *server, bool is_open, struct err *err)
         return -1;
     serve_set_listener(s->tls_face, fd);
     if (!is_open)
-        agentless_disconnect(&s->state, "this server is cut off");
+        server_modules_tell(&s->state, &(struct server_event){SERVER_DISCONNECTING, .why = "this server is cut off"});
     return 0;
 }
 
@@ -435,11 +431,10 @@ static void serve_until_stopped(struct server *s, int signal_fd)
 
 static bool runs_hooks(const struct server_settings *s)
 {
-    for (const struct server_module *const *m = server_modules; *m; m++) {
-        if ((*m)->runs_programs && (*m)->runs_programs(s))
-            return true;
-    }
-    return s->backup_command != NULL;
+    bool runs = s->backup_command != NULL;
+
+    SERVER_MODULES_ASK(runs, runs_programs, s);
+    return runs;
 }
 
 static void confine(const struct server_settings *s)

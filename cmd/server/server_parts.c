@@ -54,7 +54,7 @@ static void follow_role(struct store_observer *o)
     struct server_state *s = p->state;
 
     if (store_is_writer(s->store) && s->jobs.is_follower)
-        SERVER_MODULES_CALL(on_event, s, &(struct server_event){.type = SERVER_BECAME_WRITER});
+        server_modules_tell(s, &(struct server_event){.type = SERVER_BECAME_WRITER});
     jobs_set_writer(&s->jobs, store_is_writer(s->store));
 }
 
@@ -149,7 +149,7 @@ void server_parts_close(struct server_parts *p)
         presence_save(s->presences);
     if (s->sessions)
         sessions_close_all(s);
-    agentless_disconnect(s, "the server stops");
+    server_modules_tell(s, &(struct server_event){SERVER_DISCONNECTING, .why = "the server stops"});
     api_watches_free(api->watches);
     p->close_listeners(p->arg);
     operation_end_watches(api);

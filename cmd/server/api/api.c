@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
-#include "cmd/server/api/routes/api_callers.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/control_metrics.h"
 #include "cmd/server/hosts/enrol.h"
@@ -14,11 +13,8 @@
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/text.h"
-#include "mesh/os/log.h"
 #include "pki/ca.h"
 #include "pki/creds.h"
-#include "store/records/registry.h"
 #include "store/store.h"
 
 /* ---- state of the server ---- */
@@ -300,9 +296,6 @@ const struct api_route api_routes[] = {
      .summary = "Issue certificates to a host", .defers = true, .body = enrol_certificates_body},
     {"POST", "/v1/agent/membership", ACCESS_AGENT, post_membership,
      .summary = "Register a host again after a restore", .body = membership_body},
-    {"POST", "/v1/agent/deploy/result", ACCESS_AGENT, api_deploy_result,
-     .summary = "Record a deploy in the audit log", .body = api_deploy_result_body,
-     .details = "`result` is ok, failed, not run, replaced or interrupted."},
     {"POST", "/v1/agent/drain/preview", ACCESS_AGENT, api_drain_preview,
      .summary = "List the routes and callers that a drain concerns", .body = api_drain_preview_body,
      .only_reads = true},

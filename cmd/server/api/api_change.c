@@ -61,16 +61,18 @@ struct change_request {
     struct str body, type, file;
     struct question *question;
     bool wants_calls, wants_diff;
-    void *of_modules[SERVER_MODULES_MAX];
+    struct node *notes; /* of the modules */
     struct impact impact;
 };
 
 static int tell_modules(struct change_request *q, enum server_apply_step step, struct err *err)
 {
-    const struct server_apply apply = {step,           &q->response->call, &q->job.change,
-                                       &q->job.result, &q->impact,         err};
+    const struct server_apply apply = {
+        step, &q->response->call, &q->job.change, &q->job.result, &q->impact, q->notes, err};
+    int rc = 0;
 
-    return server_modules_apply(&apply, q->of_modules);
+    SERVER_MODULES_ASK(rc, on_apply, &apply);
+    return rc;
 }
 
 static void abandon(struct change_request *q)
@@ -384,6 +386,7 @@ static struct change_request *change_request_new(struct api_call *caller)
     q->response = l;
     q->job.done = on_done;
     change_init(&q->job.change, &c->arena);
+    q->notes = node_new(&c->arena, NODE_MAP);
     q->job.change.keeps_former = q->wants_diff = api_switch(c, "diff");
     if (read_query(c, &q->job.change, &err) || read_impact(c, q, &err) ||
         tell_modules(q, SERVER_APPLY_READ, &err)) {

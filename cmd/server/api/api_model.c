@@ -130,10 +130,7 @@ static void add_status(struct api_call *c, struct arena *a, struct str kind, str
 
     if (!m.kind || !namespace_list_allows(c->caller.namespaces, m.ns))
         return;
-    for (const struct server_module *const *each = server_modules; *each && !status; each++) {
-        if ((*each)->document_status)
-            status = (*each)->document_status(c->api, peer_query_hosts(c->peer_query), &m, a);
-    }
+    SERVER_MODULES_ASK(status, document_status, c->api, peer_query_hosts(c->peer_query), &m, a);
     if (status)
         node_set(root, STR("status"), status);
 }

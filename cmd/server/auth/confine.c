@@ -774,14 +774,11 @@ void confine_change(const struct confinement *limits, const struct object_list *
     editor_done(&e);
 }
 
-void confine_providers(const struct validate_index *stored, const struct object_list *objects,
-                       size_t deletion_count, struct findings *f)
+void confine_refuse_kind(const struct validate_index *stored, const struct object *o,
+                         bool is_deleted, struct findings *f)
 {
-    for (size_t i = 0; i < objects->count; i++) {
-        const struct confine_review r = {.object = objects->items[i], .findings = f};
+    const struct confine_review r = {.object = o, .findings = f};
 
-        if (r.object->meta.kind->id == KIND_IDENTITY_PROVIDER &&
-            (i >= objects->count - deletion_count || !is_stored(stored, r.object, f->arena)))
-            review_refuse(&r, STR("this kind"), "is for administrators only");
-    }
+    if (is_deleted || !is_stored(stored, o, f->arena))
+        review_refuse(&r, STR("this kind"), "is for administrators only");
 }

@@ -52,7 +52,6 @@ int confine_keep_shares(const struct confinement *limits, const struct object_li
                         struct err *err) MUST_USE;
 /* Forget these once the change is committed. After a failure, which is logged, they still hold. */
 void confine_end_shares(const struct server_state *s, const struct confine_share *ended);
-/* The one limit of an editor of all namespaces: an IdentityProvider could make it an
- * administrator. */
-void confine_providers(const struct validate_index *stored, const struct object_list *objects,
-                       size_t deletion_count, struct findings *f);
+/* Refuse an editor's document whose kind is for administrators, unless it is unchanged. */
+void confine_refuse_kind(const struct validate_index *stored, const struct object *o,
+                         bool is_deleted, struct findings *f);

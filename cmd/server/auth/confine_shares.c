@@ -98,10 +98,7 @@ static bool is_part(struct departure *d, const struct object *o, struct str host
         whole.spec = &vs;
         review_check_gateways(&r);
     } else {
-        for (const struct server_module *const *m = server_modules; *m; m++) {
-            if ((*m)->review_whole_host)
-                (*m)->review_whole_host(&r, host);
-        }
+        SERVER_MODULES_CALL(review_whole_host, &r, host);
     }
     return e->exceeds_given;
 }

@@ -6,6 +6,7 @@
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/secret.h"
@@ -17,7 +18,6 @@
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
-#include "pki/creds.h"
 #include "pki/library.h"
 #include "pki/lifetime.h"
 #include "pki/portable.h"
@@ -129,13 +129,15 @@ static void set_report(struct rotation *r, struct str host_id, enum report a)
 static enum report report_of(const struct rotation *r, struct str host_id)
 {
     enum report a = (enum report)(uintptr_t)map_get(&r->reports, host_id);
-    const struct host_hooks *hooks = &r->server->host_hooks;
+    const void *agentless = map_get(&r->server->agentless, host_id);
+    bool follows = false;
 
     if (session_of(r->server, host_id))
         return a == REPORT_AWAY ? REPORT_NONE : a;
-    if (!agentless_is_connected(r->server, host_id))
+    if (!agentless)
         return REPORT_AWAY;
-    return hooks->follows_authority(hooks->arg, host_id) ? REPORT_WANTED : REPORT_OTHER;
+    SERVER_MODULES_ASK(follows, follows_authority, agentless);
+    return follows ? REPORT_WANTED : REPORT_OTHER;
 }
 
 static void on_welcome(void *arg, struct session *x)
@@ -466,8 +468,7 @@ static void on_authority_changed(void *arg)
             set_report(r, str_from(session_host_id(x)), REPORT_OTHER);
         send_wanted(r, x);
     }
-    if (r->server->host_hooks.recertify)
-        r->server->host_hooks.recertify(r->server->host_hooks.arg);
+    server_modules_tell(r->server, &(struct server_event){.type = SERVER_AUTHORITY_CHANGED});
     log_info("certificate authority stage=%s issuer=\"%s\" root=\"%s\"", ca_stage_name(v.stage),
              ca_signer(r->server->ca)->issuer.subject, ca_signer(r->server->ca)->root.subject);
     timer_in(&r->timer, CHECK_MS);

@@ -288,7 +288,7 @@ static enum change_outcome check(struct change *x)
 
         confine_change(&limits, &x->objects, x->deletion_count, &x->findings);
     } else if (x->is_of_editor) {
-        confine_providers(publish_index(s->publish), &x->objects, x->deletion_count, &x->findings);
+        (void)server_modules_change(x, SERVER_CHANGE_CONFINE);
     }
     if (!x->is_undo && x->findings.errors == 0)
         check_set(s, x);

@@ -12,7 +12,7 @@ static bool routes_addresses(const struct explanation *e)
     const struct session *x = session_of(e->server, e->host->id);
     const struct str version = x ? str_from(session_version(x)) : e->agent_version;
 
-    return !presence_has_envoy(e->server->presences, e->host->id) &&
+    return !presence_is_agentless(e->server->presences, e->host->id) &&
            (version.n == 0 || version_compare(version, STR(BY_ADDRESS_RELEASE)) >= 0);
 }
 

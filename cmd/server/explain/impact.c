@@ -90,7 +90,7 @@ static const struct peer_query_host *agent_elsewhere(const struct impact *m, str
 {
     const struct peer_query_host *there = m->find_elsewhere(m->peer_query, host_id);
 
-    return there && !there->is_envoy ? there : NULL;
+    return there && !there->is_agentless ? there : NULL;
 }
 
 static void list_hosts(struct impact *m, const struct server_state *s, struct arena *a)

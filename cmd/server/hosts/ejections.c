@@ -736,7 +736,7 @@ static bool announce(struct ejections *e)
         if (is_ejection || records.n > MESSAGE_BYTES)
             flush(e, &records);
         if (is_done && is_ejection)
-            SERVER_MODULES_CALL(on_event, e->server,
+            server_modules_tell(e->server,
                                 &(struct server_event){SERVER_HOST_EJECTED, .host_id = entry->key});
         if (is_done)
             map_del(&e->news, entry->key);

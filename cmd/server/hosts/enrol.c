@@ -179,8 +179,7 @@ static int answer_host(struct server_state *s, struct serve_request *r, const st
     identity_host(&uri, str_from(s->settings.trust_domain), h->id);
     if (sign_key(s, key, buf_str(&uri), h, &pem, a, &row, err) == 0 &&
         remember(s, &row, 1, err) == 0) {
-        if (s->host_hooks.on_certified)
-            s->host_hooks.on_certified(s->host_hooks.arg, h->id, row.not_after_ms);
+        server_modules_tell(s, &(struct server_event){SERVER_HOST_CERTIFIED, h->id, .not_after_ms = row.not_after_ms});
         write_host(s, h, buf_str(&pem), key_text, &body.buf);
         reply_json(r, 200, &body.buf);
         rc = 0;
@@ -350,7 +349,7 @@ static int join(struct joining *x, struct err *err)
     if (read_join(x, err) || admit(x, &host, &replayed, err))
         return -1;
     if (x->want.admission)
-        SERVER_MODULES_CALL(on_event, x->server, &(struct server_event){SERVER_HOST_ADMITTED, .join = x->body});
+        server_modules_tell(x->server, &(struct server_event){SERVER_HOST_ADMITTED, .join = x->body});
     by = x->want.admission ? arena_printf(&x->arena, "provider=%.*s", STR_ARG(x->admission.provider))
                            : arena_printf(&x->arena, "token=%.*s", STR_ARG(x->want.token));
     if (host.state == REGISTRY_PENDING) {

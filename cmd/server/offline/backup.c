@@ -14,7 +14,6 @@
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/offline/backup_parts.h"
 #include "cmd/server/offline/command_audit.h"
-#include "cmd/server/offline/config_path.h"
 #include "cmd/server/offline/copy_check.h"
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"

@@ -93,12 +93,10 @@ static int ask_modules(struct store *s, struct store *old, struct arena *a, stru
     bool is_same = store_get(s, STR(AUTHORITY_ROW), a, &own, &lost) == 0 &&
                    store_get(old, STR(AUTHORITY_ROW), a, &theirs, &lost) == 0 &&
                    str_eq(own.value, theirs.value);
+    int rc = 0;
 
-    for (const struct server_module *const *m = server_modules; *m; m++) {
-        if ((*m)->carry_over && (*m)->carry_over(s, old, is_same, err))
-            return -1;
-    }
-    return 0;
+    SERVER_MODULES_ASK(rc, carry_over, s, old, is_same, err);
+    return rc;
 }
 
 int carry_over(const struct carry_over_paths *paths, bool has_authority, struct arena *a,

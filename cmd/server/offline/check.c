@@ -5,7 +5,6 @@
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
 #include "cmd/server/certs/authority_row.h"
-#include "cmd/server/offline/config_path.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/state/settings.h"

@@ -1,5 +1,6 @@
-#include "cmd/server/offline/config_path.h"
+#include "cmd/server/offline/offline.h"
 
+#include "cmd/cli/command.h"
 #include "cmd/server/state/settings.h"
 
 const char *server_config_path(const struct args *a, struct arena *arena)

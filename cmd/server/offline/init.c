@@ -23,7 +23,6 @@
 #include "cmd/cli/unit.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/hosts/enrol.h"
-#include "cmd/server/offline/config_path.h"
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/ownership.h"

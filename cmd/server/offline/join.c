@@ -17,7 +17,6 @@
 #include "cmd/cli/token_file.h"
 #include "cmd/cli/unit.h"
 #include "cmd/server/certs/authority_row.h"
-#include "cmd/server/offline/config_path.h"
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/join_cluster.h"
 #include "cmd/server/offline/offline.h"

@@ -10,11 +10,10 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/cli/unit.h"
-#include "cmd/server/offline/config_path.h"
 #include "cmd/server/offline/init_parts.h"
+#include "cmd/server/offline/offline.h"
 #include "cmd/server/state/module.h"
 #include "cmd/server/storage/own_member.h"
-#include "mesh/document/settings.h"
 #include "mesh/os/file.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/server_account.h"

@@ -19,7 +19,6 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/unit.h"
 #include "cmd/server/offline/command_audit.h"
-#include "cmd/server/offline/config_path.h"
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/other_servers.h"

@@ -18,7 +18,6 @@
 #include "cmd/server/offline/backup_parts.h"
 #include "cmd/server/offline/carry_over.h"
 #include "cmd/server/offline/command_audit.h"
-#include "cmd/server/offline/config_path.h"
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/other_servers.h"

@@ -117,7 +117,7 @@ static const struct attendance *agent_of(const struct presences *p, struct str h
     return a && a->from.family ? a : NULL;
 }
 
-bool presence_has_envoy(const struct presences *p, struct str host_id)
+bool presence_is_agentless(const struct presences *p, struct str host_id)
 {
     return proxy_of(p, host_id) && !agent_of(p, host_id);
 }

@@ -91,7 +91,7 @@ bool presence_is_shut_down(const struct presences *p, struct str host_id);
  * writer know their own sessions. */
 bool presence_has_agent(const struct presences *p, struct str host_id);
 struct str presence_network(const struct presences *p, struct str host_id);
-bool presence_has_envoy(const struct presences *p, struct str host_id);       /* likewise */
+bool presence_is_agentless(const struct presences *p, struct str host_id);    /* likewise */
 void presence_count(const struct presences *p, size_t counts[PRESENCE_GONE]); /* active hosts */
 
 /* ---- on the writer ---- */

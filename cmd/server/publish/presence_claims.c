@@ -178,7 +178,7 @@ static void on_probed(void *arg, const struct peer_answer *answer)
 static void probe(struct presences *p, struct dispute *d, const struct claim *older)
 {
     const struct claim *newer = older->next;
-    bool is_envoy = newer->session.from.family == 0;
+    bool is_agentless = newer->session.from.family == 0;
     char text[ADDR_TEXT_MAX];
     struct buf b;
     struct json_writer w = json_writer(&b);
@@ -186,19 +186,19 @@ static void probe(struct presences *p, struct dispute *d, const struct claim *ol
     buf_init(&b, 1024);
     json_object(&w, NULL);
     json_str(&w, "host", d->host_id);
-    if (!is_envoy)
+    if (!is_agentless)
         json_cstr(&w, "address", addr_format_ip(&newer->session.from, text));
     json_end(&w);
     d->newer = str_copy(id_of(p, newer->source));
     d->question = str_copy(buf_str(&b));
     buf_done(&b);
     /* An agent takes the place of an Envoy without a probe. */
-    d->call = peers_call(
-        p->server->peers, is_envoy ? d->newer : id_of(p, older->source),
-        &(struct peer_question){.route = is_envoy ? PRESENCE_EVICT_ROUTE : PRESENCE_CONTEST_ROUTE,
-                                .body = d->question,
-                                .timeout_ms = PRESENCE_CONTEST_MS},
-        on_probed, d);
+    d->call = peers_call(p->server->peers, is_agentless ? d->newer : id_of(p, older->source),
+                         &(struct peer_question){.route = is_agentless ? PRESENCE_EVICT_ROUTE
+                                                                       : PRESENCE_CONTEST_ROUTE,
+                                                 .body = d->question,
+                                                 .timeout_ms = PRESENCE_CONTEST_MS},
+                         on_probed, d);
 }
 
 static void check_disputes(struct presences *p)

@@ -83,7 +83,7 @@ static void admit(struct contest *c)
     }
     if (old)
         session_close(old, "the same host connected to another server");
-    session_evict_envoy(c->server, c->host_id, "an agent takes its place");
+    session_evict_agentless(c->server, c->host_id, "an agent takes its place");
     presence_report(c->server->presences);
     peer_answer(c->asker, STR_NONE);
 }
@@ -295,7 +295,7 @@ static void on_evict(struct peer_request *r)
         struct session *x = session_of(s, host_id);
 
         if (from.family == 0)
-            session_evict_envoy(s, host_id, "an agent takes its place");
+            session_evict_agentless(s, host_id, "an agent takes its place");
         else if (x && addr_same_ip(&x->peer, &from))
             session_close(x, "another machine with its identity is connected to another server");
         peer_answer(r, STR_NONE);

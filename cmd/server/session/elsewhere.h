@@ -21,7 +21,7 @@ struct peer_query_host {
     bool is_server_stale;
     struct str network, version; /* of its agent */
     int64_t since_ms;
-    bool is_envoy;
+    bool is_agentless;
     const struct node *state;         /* PEER_QUERY_STATES */
     const struct node *subscriptions; /* PEER_QUERY_VIEWERS */
 };

@@ -3,6 +3,7 @@
 
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/session_parts.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/bounded.h"
 #include "mesh/os/log.h"
 #include "store/records/ledger.h"
@@ -61,7 +62,7 @@ bool hold_lacks_documents(const struct hold *h, const struct hold_row *row)
     if (row->reason == HOLD_NONE || row->reason == HOLD_REVOKED || has_same_documents(h, row) ||
         hold_agreement_covers(&h->agreement, row, str_from(store_epoch(s->store))))
         return false;
-    if (row->reason == HOLD_AWAITED && presence_has_envoy(s->presences, row->host))
+    if (row->reason == HOLD_AWAITED && presence_is_agentless(s->presences, row->host))
         return false;
     return row->reason == HOLD_PROVEN || str_eq(row->host, STR(HOLD_ANY_HOST)) ||
            (host && host->state == REGISTRY_ACTIVE);
@@ -92,8 +93,7 @@ void hold_tell_hosts(struct hold *h)
             session_close(x, h->is_on ? "the server holds back its rules"
                                       : "the server gives out its rules again");
     }
-    if (s->host_hooks.on_hold)
-        s->host_hooks.on_hold(s->host_hooks.arg);
+    server_modules_tell(s, &(struct server_event){.type = SERVER_HOLD_CHANGED});
 }
 
 static void set_state(struct hold *h, bool is_on, bool is_behind)
@@ -128,8 +128,7 @@ static int read_rows(struct hold *h, struct err *err)
     revoked_ms = hold_revocations_last(&h->revocations, INT64_MAX);
     if (agreement.at_ms != h->agreement.at_ms || revoked_ms != h->revoked_ms) {
         sessions_renew_stamps(CONTAINER(h, struct sessions, hold));
-        if (h->server->host_hooks.on_stamp)
-            h->server->host_hooks.on_stamp(h->server->host_hooks.arg);
+        server_modules_tell(h->server, &(struct server_event){.type = SERVER_STAMP_CHANGED});
     }
     arena_done(&h->arena);
     h->arena = a;
@@ -262,7 +261,7 @@ int hold_follow_report(struct server_state *s, struct err *err)
     return hold_of(s)->is_behind ? 0 : hold_refresh(hold_of(s), err);
 }
 
-void hold_note_envoy(struct server_state *s)
+void hold_note_agentless(struct server_state *s)
 {
     if (hold_is_on(s))
         hold_refresh_soon(hold_of(s));

@@ -86,7 +86,7 @@ int hold_follow_report(struct server_state *s, struct err *err) MUST_USE;
 /* An Envoy has shown a stamp with `is_witness`. */
 void hold_note_witness(struct server_state *s);
 /* An Envoy has connected. It may have no stamp, so its host is no longer awaited. */
-void hold_note_envoy(struct server_state *s);
+void hold_note_agentless(struct server_state *s);
 /* Make the wait after the start last for at least this long. */
 void hold_expect_report(struct server_state *s, int64_t within_ms);
 

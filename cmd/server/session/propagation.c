@@ -6,6 +6,7 @@
  * at a time, and answers all who had asked before it began. */
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/session_parts.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/mem.h"
 #include "store/records/registry.h"
 
@@ -60,6 +61,7 @@ static struct str find_cut_off(const struct server_state *s)
 /* Returns false while the barrier has to wait. `late` gets a host that lacks the publication. */
 static bool is_passed(const struct server_state *s, struct barrier *b, struct str *late)
 {
+    bool awaits = false;
     const struct registry_host *away;
 
     if (!b->is_stored) {
@@ -79,7 +81,8 @@ static bool is_passed(const struct server_state *s, struct barrier *b, struct st
         if (!is_stuck && !x->nack)
             return false;
     }
-    if (s->host_hooks.awaits && s->host_hooks.awaits(s->host_hooks.arg, b->publication, late))
+    SERVER_MODULES_ASK(awaits, awaits, s, b->publication, late);
+    if (awaits)
         return false;
     away = find_reconnecting(s);
     if (away)

@@ -349,7 +349,7 @@ static void put_agentless(struct question *q)
     const struct server_state *s = q->all->server;
     const struct registry_host *h;
 
-    for (size_t i = 0; agentless_count(s) > 0 && (h = registry_host_each(s->registry, &i));) {
+    for (size_t i = 0; s->agentless.count > 0 && (h = registry_host_each(s->registry, &i));) {
         if (!session_of(s, h->id) && agentless_is_connected(s, h->id))
             node_set(q->after, arena_str(&q->arena, h->id), node_string(&q->arena, STR("")));
     }

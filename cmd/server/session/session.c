@@ -7,6 +7,7 @@
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/removed_hosts.h"
 #include "cmd/server/session/session_parts.h"
+#include "cmd/server/state/module.h"
 #include "cmd/server/state/reply.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -213,10 +214,9 @@ const struct session_handler *session_next_handler(const struct server_state *s,
     return at == all ? NULL : CONTAINER(at, struct session_handler, link);
 }
 
-void session_evict_envoy(struct server_state *s, struct str host_id, const char *why)
+void session_evict_agentless(struct server_state *s, struct str host_id, const char *why)
 {
-    if (s->host_hooks.on_evicted)
-        s->host_hooks.on_evicted(s->host_hooks.arg, host_id, why);
+    server_modules_tell(s, &(struct server_event){SERVER_HOST_EVICTED, host_id, .why = why});
 }
 
 static void take_frames(struct session *x)
@@ -315,7 +315,7 @@ void session_admit(struct server_state *s, struct serve_request *r, struct str h
     }
     if (old)
         session_close(old, "the same host connected again");
-    session_evict_envoy(s, host_id, "an agent takes its place");
+    session_evict_agentless(s, host_id, "an agent takes its place");
     x = mem_zalloc(sizeof(*x));
     x->peer = r->peer;
     x->server = s;
@@ -354,7 +354,7 @@ void session_eject(struct server_state *s, struct str host_id, const char *why)
     struct json_writer w;
     struct buf b;
 
-    session_evict_envoy(s, host_id, why);
+    session_evict_agentless(s, host_id, why);
     if (!x || x->ejected)
         return;
     buf_init(&b, 4096);

@@ -3,8 +3,8 @@
  *
  * The watchers only take notes, because the registry cannot be written from a watcher. */
 #include "cmd/server/session/session_parts.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/mem.h"
-#include "mesh/os/log.h"
 #include "store/records/label_rows.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
@@ -51,8 +51,7 @@ static void recheck(struct server_state *s, struct str host_id)
 {
     struct session *x = session_of(s, host_id);
 
-    if (s->host_hooks.on_regranted)
-        s->host_hooks.on_regranted(s->host_hooks.arg, host_id);
+    server_modules_tell(s, &(struct server_event){SERVER_HOST_REGRANTED, .host_id = host_id});
     if (x)
         task_wake(&x->task, SESSION_RECHECK);
 }

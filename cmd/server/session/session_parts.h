@@ -262,7 +262,7 @@ struct session {
 void session_close(struct session *x, const char *why); /* does nothing if it is closed */
 /* Tell the agent or Envoy of a host that it is no member, and close. */
 void session_eject(struct server_state *s, struct str host_id, const char *why);
-void session_evict_envoy(struct server_state *s, struct str host_id, const char *why);
+void session_evict_agentless(struct server_state *s, struct str host_id, const char *why);
 void session_watch_peer(int fd);                                    /* enable TCP keep-alive */
 void session_send_empty(struct session *x, enum message_type type); /* one without members */
 void session_send_aside(struct session *x, struct buf *body); /* not counted as part of a push */

@@ -179,7 +179,7 @@ static struct placement_verdict judge(struct steering *g, struct peer_status *ow
                                           .reaches_writer = peers_reach_writer(s->peers)};
 
     *own = peers_at(s->peers, 0)->status;
-    own->sessions = sessions_count(s) + agentless_count(s);
+    own->sessions = sessions_count(s) + s->agentless.count;
     sessions_note_oldest(s, own);
     own->is_stale = store_is_stale(s->store);
     peers_set_status(s->peers, own);

@@ -27,20 +27,18 @@ void *server_module_state(const struct server_state *s, const struct server_modu
     return NULL;
 }
 
-int server_modules_change(struct change *x, enum server_change_step step)
+void server_modules_tell(struct server_state *s, const struct server_event *e)
 {
     for (size_t i = 0; server_modules[i]; i++) {
-        if (server_modules[i]->on_change && server_modules[i]->on_change(x, step))
-            return -1;
+        if (server_modules[i]->on_event && (s->modules[i] || !server_modules[i]->open))
+            server_modules[i]->on_event(s, e);
     }
-    return 0;
 }
 
-int server_modules_apply(const struct server_apply *q, void **own)
+int server_modules_change(struct change *x, enum server_change_step step)
 {
-    for (size_t i = 0; server_modules[i]; i++) {
-        if (server_modules[i]->on_apply && server_modules[i]->on_apply(q, &own[i]))
-            return -1;
-    }
-    return 0;
+    int rc = 0;
+
+    SERVER_MODULES_ASK(rc, on_change, x, step);
+    return rc;
 }

@@ -2,7 +2,7 @@
  *
  * Flow:      the core calls a hook of all modules, in the order of cmd/modules/table.h. In `open`,
  *            a module may also add what any part can: jobs, watchers of the store, handlers of
- *            sessions, routes between servers, `host_hooks` (state.h) and `port` (api_call.h).
+ *            sessions, routes between servers, and `port` (api_call.h).
  * Ownership: a module keeps its state in what `open` returns, and finds it by server_module_state.
  * Threads:   the server's loop. The hooks for settings and keys also run in commands on its files.
  */
@@ -33,17 +33,27 @@ struct settings_type;
 
 struct server_event {
     enum {
-        SERVER_BECAME_WRITER,  /* server_parts.c, before the jobs start */
-        SERVER_HOST_ADMITTED,  /* enrol.c, when a host that `admit` has accepted is stored */
+        SERVER_BECAME_WRITER,     /* server_parts.c, before the jobs start */
+        SERVER_DISCONNECTING,     /* server.c and server_parts.c: no host may stay, because `why` */
+        SERVER_AUTHORITY_CHANGED, /* rotation.c, for a new issuer or new roots */
+        SERVER_HOLD_CHANGED,      /* hold.c: the hold or the start has begun or ended */
+        SERVER_STAMP_CHANGED,     /* hold.c, for an agreement or a revocation */
+        SERVER_HOST_ADMITTED,     /* enrol.c: it has stored the `join` that `admit` has accepted */
+        /* These have a `host_id`. */
+        SERVER_HOST_CERTIFIED, /* enrol.c: it has a new certificate until `not_after_ms` */
+        SERVER_HOST_REGRANTED, /* session_follow.c: what it may offer has changed */
+        SERVER_HOST_EVICTED,   /* session.c: it may not stay without an agent, because `why` */
         SERVER_HOST_EJECTED,   /* ejections.c, on every server, when its agents are told */
-        SERVER_DRAIN_EXAMINED, /* api_drain.c; commands ask again when the drain is done */
     } type;
-    struct str host_id;      /* of the ejected host */
-    const struct node *join; /* the request of the admitted host */
+    struct str host_id;
+    const char *why;
+    int64_t not_after_ms;
+    const struct node *join;
 };
 
 /* The steps of every change of documents, also of one that the server makes itself. */
 enum server_change_step {
+    SERVER_CHANGE_CONFINE, /* an editor of all namespaces makes it; an error refuses it */
     SERVER_CHANGE_CHECK,   /* the set is validated; an error among the findings refuses it */
     SERVER_CHANGE_WARN,    /* it has no error */
     SERVER_CHANGE_PREVIEW, /* its result says what it would do to each document */
@@ -64,6 +74,7 @@ struct server_apply {
     struct change *change;
     const struct change_result *result;
     struct impact *impact;
+    struct node *notes; /* a map in the arena of the call, for what a later step needs */
     struct err *err; /* only with SERVER_APPLY_READ, which alone may fail; the status is then 400 */
 };
 
@@ -84,7 +95,7 @@ struct server_module {
     void *(*open)(struct api *api, struct err *err);
     /* server_parts.c, in reverse order, after the sessions and the listeners have closed. */
     void (*close)(void *state);
-    /* The event's type names the caller. It may come before `open`. */
+    /* The event's type names the caller. A module with a state gets it only while it is open. */
     void (*on_event)(struct server_state *s, const struct server_event *e);
     /* api.c puts them before the routes of documents. A row without a method ends them. */
     const struct api_route *routes;
@@ -116,17 +127,31 @@ struct server_module {
                           struct json_writer *w);
     /* api_host.c, for a host whose only fault is that health checks fail. */
     bool (*may_restart)(const struct server_state *s, const struct registry_host *h);
-    /* drain_effects.c: add a sentence for each service whose callers would go on calling the
-     * chosen instances. */
-    void (*warn_of_drain)(struct server_state *s, const struct instance_choice *choice,
-                          struct arena *a, struct node *list);
+    /* api_drain.c: add a sentence for each service whose callers would go on calling the chosen
+     * instances. Commands ask again when the drain is done. */
+    void (*warn_of_drain)(struct api_call *c, const struct instance_choice *choice,
+                          struct node *list);
+
+    /* ---- hosts without an agent: one module may keep them in `agentless` (state.h) ---- */
+
+    /* The API, with a value of that map: write what session_json() would. */
+    void (*describe_agentless)(const void *host, struct json_writer *w);
+    /* rotation.c, likewise: does the host use only the present roots and issuer? */
+    bool (*follows_authority)(const void *host);
+    /* propagation.c: is a host about to get this publication? `late` gets one that lacks it. */
+    bool (*awaits)(const struct server_state *s, uint64_t publication, struct str *late);
+    /* api_host.c, after it has taken access from a host: write what that means for the others into
+     * the response. `removed` is the host's name if it was removed, and else empty. */
+    void (*warn_of_host)(struct api_call *c, struct str removed);
+    /* api_host.c, for a sentence: name the proxies that the caller may see, or return NULL. */
+    const char *(*name_proxies)(struct api_call *c);
 
     /* ---- documents ---- */
 
     /* change.c, at each step. Only SERVER_CHANGE_PREPARE may fail; it sets the result's `err`. */
     int (*on_change)(struct change *x, enum server_change_step step);
-    /* api_change.c, at each step. *own is NULL at first, and is kept until the request ends. */
-    int (*on_apply)(const struct server_apply *q, void **own);
+    /* api_change.c, at each step. */
+    int (*on_apply)(const struct server_apply *q);
     /* confine.c, for each document that an editor of some namespaces writes or deletes: refuse with
      * review_refuse() what it may not do. Return true if editors may write this kind of the
      * module; without that answer they may not. */
@@ -168,11 +193,18 @@ extern const struct server_module *const server_modules[];
         }                                                                                          \
     } while (0)
 
+/* Assign to `answer` what a hook returns, in one module after the other, while it is 0 or NULL. */
+#define SERVER_MODULES_ASK(answer, hook, ...)                                                      \
+    do {                                                                                           \
+        for (const struct server_module *const *each = server_modules; *each; each++) {            \
+            if ((*each)->hook && !(answer))                                                        \
+                (answer) = (*each)->hook(__VA_ARGS__);                                             \
+        }                                                                                          \
+    } while (0)
+
 int server_modules_open(struct server_state *s, struct api *api, struct err *err) MUST_USE;
 void server_modules_close(struct server_state *s); /* also if none or only some are open */
 /* Return what the module's `open` has returned, or NULL while it is not open. */
 void *server_module_state(const struct server_state *s, const struct server_module *m);
-
-/* These two stop at the first module that fails. `own` has SERVER_MODULES_MAX items. */
+void server_modules_tell(struct server_state *s, const struct server_event *e);
 int server_modules_change(struct change *x, enum server_change_step step);
-int server_modules_apply(const struct server_apply *q, void **own);

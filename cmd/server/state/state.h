@@ -8,11 +8,11 @@
  */
 #pragma once
 
-#include "cmd/server/state/agentless.h"
 #include "cmd/server/state/jobs.h"
 #include "cmd/server/state/settings.h"
 #include "cmd/server/state/stats.h"
 #include "mesh/base/list.h"
+#include "mesh/base/map.h"
 #include "mesh/format/node.h"
 #include "mesh/os/loop.h"
 #include "mesh/schema/model.h"
@@ -33,7 +33,7 @@ struct server_state {
     struct str store_addresses; /* IP:PORT[,...] that the store needs; storage/ owns it */
     bool knows_store_addresses;
     struct control_stats stats;
-    struct host_hooks host_hooks;
+    struct map agentless; /* by id: the connected hosts whose proxy a module configures */
     struct jobs jobs;
     void *modules[SERVER_MODULES_MAX]; /* their states, in the order of the table (module.h) */
     /* The parts that nearly all others use. They are opaque to the folders below their own. */
@@ -48,3 +48,8 @@ struct server_state {
     int64_t unverified_ms;      /* of a start after which hosts are still awaited; 0: none */
     bool holds_rules;           /* as hold_is_on, for the parts below session/ */
 };
+
+static inline bool agentless_is_connected(const struct server_state *s, struct str host_id)
+{
+    return map_get(&s->agentless, host_id) != NULL;
+}

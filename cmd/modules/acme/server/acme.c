@@ -5,6 +5,7 @@
 #include "cmd/modules/acme/server/acme_parts.h"
 #include "cmd/modules/acme/server/acme_renewal.h"
 #include "cmd/modules/acme/server/acme_rows.h"
+#include "cmd/server/api/call/api_call.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -357,8 +358,9 @@ static void stop_job(void *arg)
         publish_soon(a->server->publish);
 }
 
-struct acme *acme_new(struct server_state *s, struct err *err)
+void *acme_new(struct api *api, struct err *err)
 {
+    struct server_state *s = api->server;
     struct acme *a = MEM_NEW(struct acme);
 
     a->server = s;
@@ -386,10 +388,10 @@ struct acme *acme_new(struct server_state *s, struct err *err)
     return a;
 }
 
-void acme_free(struct acme *a)
+void acme_free(void *state)
 {
-    if (!a)
-        return;
+    struct acme *a = state;
+
     jobs_remove(&a->server->jobs, &a->job);
     peers_remove_route(&a->route);
     store_watch_close(a->watch);

@@ -6,7 +6,7 @@
  * Servers:   the writer orders. Certificates and open challenges are rows, which every server
  *            publishes, and the authority is asked to validate when all have pushed the response. A
  *            new writer drops the open challenges and starts over, but obeys a stored Retry-After.
- * Ownership: module.c owns it. Accounts and certificates are stored by acme_rows.h.
+ * Ownership: it is the module's state. Accounts and certificates are stored by acme_rows.h.
  *            The last good certificate stays until there is another, or without its Credential
  *            until it ends. The first may be one that the gateways had before
  *            (cmd/modules/acme/server/former_certificate.h).
@@ -17,6 +17,7 @@
 #include "cmd/server/state/state.h"
 
 struct acme;
+struct api;
 struct object;
 struct problems;
 
@@ -30,12 +31,12 @@ struct acme_status {
     int64_t next_ms;    /* wall clock time of the next order; 0: none is planned */
 };
 
-struct acme *acme_new(struct server_state *s, struct err *err) MUST_USE;
-void acme_free(struct acme *a);                            /* NULL is fine */
-struct acme *acme_of_server(const struct server_state *s); /* module.c */
+void *acme_new(struct api *api, struct err *err);
+void acme_free(void *state);
+struct acme *acme_of_server(const struct server_state *s);
 /* Add a problem for each Credential whose last order failed, or that has a host that cannot be
  * ordered. Only the writer has any. */
-void acme_problems(const struct acme *a, struct problems *p);
+void acme_problems(const struct api *api, const struct map *elsewhere, struct problems *p);
 struct acme_status acme_status(const struct acme *a, const struct object *credential);
 /* End the pause after a failed order. The authority's Retry-After still applies, and a certificate
  * that is not due is not replaced. */

@@ -2,6 +2,7 @@
 #include "cmd/modules/acme/server/acme_parts.h"
 
 #include "cmd/modules/acme/server/acme_rows.h"
+#include "cmd/server/api/call/api_call.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/kinds/credential.h"
@@ -40,10 +41,12 @@ static void add_problem(const struct acme_item *i, struct str reason, int64_t ne
     buf_done(&text);
 }
 
-void acme_problems(const struct acme *a, struct problems *p)
+void acme_problems(const struct api *api, const struct map *elsewhere, struct problems *p)
 {
+    const struct acme *a = acme_of_server(api->server);
     const struct map_entry *e;
 
+    (void)elsewhere;
     for (size_t k = 0; a->job.is_running && (e = map_each(&a->items, &k));) {
         const struct acme_item *i = e->value;
 

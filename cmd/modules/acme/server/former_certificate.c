@@ -3,6 +3,7 @@
 #include "cmd/modules/acme/server/acme_rows.h"
 #include "cmd/modules/gateway_api/derive/derive.h"
 #include "cmd/modules/gateway_api/server/gateway_api.h"
+#include "cmd/server/change/change.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/host_grants.h"
@@ -164,10 +165,14 @@ static int keep_for_derived(const struct change *x, struct err *err)
     return rc;
 }
 
-int former_certificates_keep(const struct change *x, struct err *err)
+int former_certificates_keep(struct change *x, enum server_change_step step)
 {
-    int rc = keep_for_derived(x, err);
+    struct err *err = &x->result->err;
+    int rc;
 
+    if (step != SERVER_CHANGE_PREPARE)
+        return 0;
+    rc = keep_for_derived(x, err);
     for (size_t i = 0; rc == 0 && i + x->deletion_count < x->objects.count; i++) {
         const struct object *o = x->objects.items[i];
         enum kind_id kind = o->meta.kind->id;

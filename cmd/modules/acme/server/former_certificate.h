@@ -8,6 +8,6 @@
  */
 #pragma once
 
-#include "cmd/server/change/change.h"
+#include "cmd/server/state/module.h"
 
-int former_certificates_keep(const struct change *x, struct err *err) MUST_USE;
+int former_certificates_keep(struct change *x, enum server_change_step step);

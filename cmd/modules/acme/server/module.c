@@ -3,23 +3,12 @@
 #include "cmd/modules/acme/server/acme.h"
 #include "cmd/modules/acme/server/acme_settings.h"
 #include "cmd/modules/acme/server/former_certificate.h"
-#include "cmd/server/api/call/api_call.h"
 
 extern const struct server_module acme_server;
 
 struct acme *acme_of_server(const struct server_state *s)
 {
     return server_module_state(s, &acme_server);
-}
-
-static void *open_module(struct api *api, struct err *err)
-{
-    return acme_new(api->server, err);
-}
-
-static void close_module(void *state)
-{
-    acme_free(state);
 }
 
 static void each_file(const struct server_settings *s, void (*fn)(void *arg, const char *path),
@@ -46,24 +35,13 @@ static bool runs_programs(const struct server_settings *s)
     return false;
 }
 
-static void add_problems(const struct api *api, const struct map *elsewhere, struct problems *p)
-{
-    (void)elsewhere;
-    acme_problems(acme_of_server(api->server), p);
-}
-
-static int on_change(struct change *x, enum server_change_step step)
-{
-    return step == SERVER_CHANGE_PREPARE ? former_certificates_keep(x, &x->result->err) : 0;
-}
-
 const struct server_module acme_server = {
-    .open = open_module,
-    .close = close_module,
+    .open = acme_new,
+    .close = acme_free,
     .sections = acme_sections,
     .check_settings = acme_settings_check,
     .each_file = each_file,
     .runs_programs = runs_programs,
-    .problems = add_problems,
-    .on_change = on_change,
+    .problems = acme_problems,
+    .on_change = former_certificates_keep,
 };

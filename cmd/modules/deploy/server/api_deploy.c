@@ -1,9 +1,11 @@
-/* POST /v1/agent/deploy: the turn of a deploy, who needs the instance, and the others' calls. */
-#include "cmd/modules/deploy/server/api_deploy.h"
-
+/* Gives the hosts of a service their turns in a rolling deploy, says who needs the instance and how
+ * the others answer, and records the result. */
 #include "cmd/modules/deploy/server/deploy_turns.h"
+#include "cmd/modules/traffic/server/bypass_warning.h"
 #include "cmd/modules/traffic/server/traffic.h"
 #include "cmd/server/api/routes/drain_effects.h"
+#include "cmd/server/api/routes/routes.h"
+#include "cmd/server/auth/activity.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/limits.h"
@@ -20,13 +22,20 @@
 #define COMPARED_MAX 16u
 #define ID_BYTES     64u
 
+extern const struct server_module deploy_server;
+
+static struct deploy_turns *deploy_turns_of(const struct server_state *s)
+{
+    return server_module_state(s, &deploy_server);
+}
+
 struct deploy_request {
     struct str service, id, state;
     int64_t max_unavailable;
     const struct node *after;
 };
 
-const struct request_member api_deploy_body[] = {
+static const struct request_member api_deploy_body[] = {
     {"service", REQUEST_TEXT, offsetof(struct deploy_request, service), .is_required = true},
     {"id", REQUEST_TEXT, offsetof(struct deploy_request, id), .is_required = true},
     {"state", REQUEST_TEXT, offsetof(struct deploy_request, state), .is_required = true},
@@ -235,6 +244,7 @@ static void write_effects(struct api_call *c, const struct instance_choice *choi
                           struct json_writer *w)
 {
     const struct route_needs needs = drain_effects_needs(c, choice);
+    struct node *bypassed = node_new(&c->arena, NODE_LIST);
 
     json_array(w, "groups");
     for (const struct route_need *n = needs.items; n < needs.items + needs.count; n++) {
@@ -255,7 +265,8 @@ static void write_effects(struct api_call *c, const struct instance_choice *choi
         json_end(w);
     }
     json_end(w);
-    json_node(w, "bypassed", drain_effects_bypassed(c, choice));
+    bypass_warning_of_drain(c, choice, bypassed);
+    json_node(w, "bypassed", bypassed);
 }
 
 /* A turn that cannot be stored is not granted, unless no other instance could get it too. */
@@ -279,7 +290,7 @@ static int take_report(struct api_call *c, const struct turn_report *r, const st
     return turn_rows_put(c->server->store, text, err) && is_granted && o->count > 1 ? -1 : 0;
 }
 
-void api_deploy(struct api_call *c)
+static void api_deploy(struct api_call *c)
 {
     struct deploy_request q = {.max_unavailable = 1};
     struct turn_report report = {0};
@@ -315,3 +326,79 @@ void api_deploy(struct api_call *c)
     else
         respond(x);
 }
+
+/* ---- the result ---- */
+
+static const struct request_member api_deploy_result_body[] = {
+    {"id", REQUEST_TEXT, offsetof(struct host_record, id), .is_required = true},
+    {"service", REQUEST_TEXT, offsetof(struct host_record, service), .is_required = true},
+    {"user", REQUEST_TEXT, offsetof(struct host_record, user), .is_required = true},
+    {"result", REQUEST_TEXT, offsetof(struct host_record, result), .is_required = true},
+    {"detail", REQUEST_TEXT, .offset = offsetof(struct host_record, detail)},
+    {"endedAtMs", REQUEST_COUNT, offsetof(struct host_record, ended_ms), .max = INT64_MAX},
+    {.name = NULL},
+};
+
+static void api_deploy_result(struct api_call *c)
+{
+    const struct registry_host *h = api_calling_member(c);
+    struct arena *a = &c->arena;
+    struct activity_event event = {0};
+    struct service_name name;
+    struct host_record q = {0};
+
+    if (!h)
+        return;
+    api_read_body(c, &q);
+    name = service_name_read(q.service);
+    if (!service_name_ok(&name) ||
+        !(str_has_word(STR("ok failed interrupted replaced"), q.result) ||
+          str_eq(q.result, STR("not run")))) {
+        reply_problem(c->r, 400, "Bad Request", "the service or the result is not valid");
+        return;
+    }
+    role_audit(c->server, c->r, "deploy", a, &event.row);
+    event.row.object = arena_printf(a, "%.*s/%.*s%s%.*s", STR_ARG(name.ns), STR_ARG(name.service),
+                                    name.instance.n ? "@" : "", STR_ARG(name.instance));
+    event.row.verdict = str_eq(q.result, STR("ok")) ? STR_NONE : q.result;
+    api_add_host_record(c, h, &q, "deploy", "ended", &event);
+}
+
+/* ---- the module ---- */
+
+static void *open_module(struct api *api, struct err *err)
+{
+    (void)err;
+    return deploy_turns_new(loop_now_ms(api->server->loop));
+}
+
+static void close_module(void *state)
+{
+    deploy_turns_free(state);
+}
+
+static void on_event(struct server_state *s, const struct server_event *e)
+{
+    if (e->type == SERVER_BECAME_WRITER)
+        deploy_turns_restart(deploy_turns_of(s), loop_now_ms(s->loop));
+}
+
+/* clang-format off */
+static const struct api_route routes[] = {
+    {"POST", "/v1/agent/deploy", ACCESS_AGENT, api_deploy,
+     .summary = "Take, renew or end the turn of a deploy", .body = api_deploy_body,
+     .details = "`state` is waiting, active, failed or ended. With `after`, the `next` of the last "
+                "response, it also counts the calls of the other instances since then."},
+    {"POST", "/v1/agent/deploy/result", ACCESS_AGENT, api_deploy_result,
+     .summary = "Record a deploy in the audit log", .body = api_deploy_result_body,
+     .details = "`result` is ok, failed, not run, replaced or interrupted."},
+    {0},
+};
+/* clang-format on */
+
+const struct server_module deploy_server = {
+    .open = open_module,
+    .close = close_module,
+    .on_event = on_event,
+    .routes = routes,
+};

@@ -1,7 +1,5 @@
-/* xDS without a stream: Envoy's REST-JSON polling, and all resources at once for `weft export xds`.
- */
-#include "cmd/modules/envoy/server/api_xds.h"
-
+/* Serves xDS to hosts that run Envoy in place of the agent. envoys.c has the streams of ADS; this
+ * file has Envoy's REST-JSON polling, and all resources at once for `weft export xds`. */
 #include "cmd/modules/envoy/server/envoy_parts.h"
 #include "cmd/server/api/dispatch/dispatch.h"
 #include "cmd/server/session/hold.h"
@@ -143,7 +141,7 @@ static void answer_poll(struct api_call *c, struct envoy *e, const struct poll *
     map_done(&chosen);
 }
 
-void api_discovery(struct api_call *c)
+static void api_discovery(struct api_call *c)
 {
     struct envoy_source source = {.api = ENVOY_REST};
     struct envoy *e = NULL;
@@ -233,7 +231,7 @@ static struct envoy *read_export(struct api_call *c, bool *can_renew, struct err
     return e;
 }
 
-void api_export_xds(struct api_call *c)
+static void api_export_xds(struct api_call *c)
 {
     /* Envoy reads a file as soon as it is written, and then those that it refers to. */
     static const struct file_group order[] = {
@@ -265,3 +263,58 @@ void api_export_xds(struct api_call *c)
     api_end(c, 200);
     key_wipe(c->out.p, c->out.cap);
 }
+
+/* ---- the module ---- */
+
+extern const struct server_module envoy_server;
+
+struct envoys *envoys_of(const struct server_state *s)
+{
+    return server_module_state(s, &envoy_server);
+}
+
+static void on_http2(const struct serve_request *who, struct io *io)
+{
+    envoys_accept(envoys_of(((const struct api *)who->owner)->server), who, io);
+}
+
+static void *open_module(struct api *api, struct err *err)
+{
+    api->port.on_http2 = on_http2;
+    return envoys_new(api->server, err);
+}
+
+/* clang-format off */
+static const struct api_route routes[] = {
+    {"POST", "/v1/agent/xds", ACCESS_AGENT, api_export_xds,
+     .summary = "Read an Envoy's resources as files", .only_reads = true, .place = API_ANY_SERVER},
+    {"POST", "/v3/discovery:listeners", ACCESS_AGENT, api_discovery,
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER,
+     .details = "This and the following routes are REST-JSON xDS; 304 if `version_info` is "
+                "current. A client that offers only `h2` in ALPN gets ADS on the same port."},
+    {"POST", "/v3/discovery:routes", ACCESS_AGENT, api_discovery,
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
+    {"POST", "/v3/discovery:clusters", ACCESS_AGENT, api_discovery,
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
+    {"POST", "/v3/discovery:endpoints", ACCESS_AGENT, api_discovery,
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
+    {"POST", "/v3/discovery:secrets", ACCESS_AGENT, api_discovery,
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
+    {"POST", "/v3/discovery:extension_configs", ACCESS_AGENT, api_discovery,
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
+    {0},
+};
+/* clang-format on */
+
+const struct server_module envoy_server = {
+    .open = open_module,
+    .close = envoys_free,
+    .on_event = envoys_on_event,
+    .describe_agentless = envoy_json,
+    .follows_authority = envoy_follows_authority,
+    .awaits = envoys_await,
+    .warn_of_host = envoy_warning_of_host,
+    .name_proxies = envoy_warning_name_proxies,
+    .on_apply = envoy_warning_of_change,
+    .routes = routes,
+};

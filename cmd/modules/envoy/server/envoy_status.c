@@ -3,7 +3,6 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
@@ -153,14 +152,17 @@ bool envoy_needs_renewal(const struct envoy *e)
            host_certificate(e).issued_ms < v.since_ms;
 }
 
-bool envoy_follows_authority(const struct envoy *e)
+bool envoy_follows_authority(const void *host)
 {
+    const struct envoy *e = host;
+
     return e->has_config && !e->has_former_issuer &&
            !(envoy_answers(e).pending & BIT(XDS_SECRET)) && !envoy_needs_renewal(e);
 }
 
-void envoy_json(const struct envoy *e, struct json_writer *w)
+void envoy_json(const void *host, struct json_writer *w)
 {
+    const struct envoy *e = host;
     const struct server_state *s = e->server;
     const struct xds_state answers = envoy_answers(e);
     struct str rejection = rejection_of(e, &answers);

@@ -1,6 +1,6 @@
-#include "cmd/modules/envoy/server/envoy_warning.h"
-
+/* What a command says about hosts with Envoy when it takes access away. */
 #include "cmd/modules/envoy/server/envoys.h"
+
 #include "cmd/server/api/call/api_call.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/change/change.h"
@@ -12,7 +12,7 @@ static bool has_envoy(const struct api_call *c, const struct registry_host *h)
 {
     const struct presences *presences = c->server->presences;
 
-    return agentless_is_connected(c->server, h->id) || presence_has_envoy(presences, h->id) ||
+    return agentless_is_connected(c->server, h->id) || presence_is_agentless(presences, h->id) ||
            (!presence_has_agent(presences, h->id) &&
             registry_is_agentless(c->server->store, h->id));
 }
@@ -62,20 +62,23 @@ static struct str describe_drains(const struct server_state *s, const struct nod
         STR_ARG(name_hosts(slow, a)));
 }
 
-void envoy_warning_prepare(const struct api_call *c, const struct change *x, struct impact *m)
+/* Have the impact find the Envoys that the change drains, and then name them. */
+int envoy_warning_of_change(const struct server_apply *q)
 {
-    m->agentless = x->findings.errors ? NULL : list_hosts(c, x->arena);
-    m->would_drain = envoy_would_drain;
-}
+    struct change *x = q->change;
+    struct impact *m = q->impact;
 
-void envoy_warning_add(const struct api_call *c, struct change *x, const struct impact *m)
-{
-    if (m->drained->count > 0)
+    if (q->step == SERVER_APPLY_QUEUED) {
+        m->agentless = x->findings.errors ? NULL : list_hosts(q->call, x->arena);
+        m->would_drain = envoy_would_drain;
+    } else if (q->step == SERVER_APPLY_EXAMINED && m->drained->count > 0) {
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
                      "Envoy on %.*s drains the listeners from which this change takes access away, "
                      "or whose filters it changes",
                      STR_ARG(name_hosts(m->drained, x->arena)))
-            ->hint = describe_drains(c->server, m->drained, x->arena);
+            ->hint = describe_drains(q->call->server, m->drained, x->arena);
+    }
+    return 0;
 }
 
 static struct str describe_ejection(const struct api_call *c, struct arena *a)
@@ -89,24 +92,24 @@ static struct str describe_ejection(const struct api_call *c, struct arena *a)
         STR_ARG(name_hosts(hosts, a)), STR_ARG(describe_drains(c->server, hosts, a)));
 }
 
-struct str envoy_warning_name_proxies(const struct api_call *c, struct arena *a)
+const char *envoy_warning_name_proxies(struct api_call *c)
 {
+    struct arena *a = &c->arena;
     const struct node *hosts = list_hosts(c, a);
 
-    return hosts->count > 0 ? arena_printf(a, "Envoy on %.*s", STR_ARG(name_hosts(hosts, a)))
-                            : STR_NONE;
+    return hosts->count ? arena_printf(a, "Envoy on %.*s", STR_ARG(name_hosts(hosts, a))).p : NULL;
 }
 
-static struct str describe_removal(const struct api_call *c, struct str name, struct arena *a)
+static struct str describe_removal(struct api_call *c, struct str name, struct arena *a)
 {
-    const struct str hosts = envoy_warning_name_proxies(c, a);
+    const char *hosts = envoy_warning_name_proxies(c);
 
-    if (hosts.n == 0)
+    if (!hosts)
         return STR_NONE;
     return arena_printf(a,
-                        "%.*s keeps the streams and TCP connections that the host has "
+                        "%s keeps the streams and TCP connections that the host has "
                         "open; to end them: weft host eject %.*s",
-                        STR_ARG(hosts), STR_ARG(name));
+                        hosts, STR_ARG(name));
 }
 
 void envoy_warning_of_host(struct api_call *c, struct str removed)

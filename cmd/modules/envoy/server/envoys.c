@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 
-#include "cmd/modules/envoy/server/envoy_warning.h"
 #include "cmd/server/auth/role.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/publish/host_view.h"
@@ -59,7 +58,6 @@ struct envoys {
     struct store_watch *ejection_watch;
     struct map by_host; /* host id -> struct envoy * */
     struct list_node waiting;
-    size_t connected;
     struct task task;
     struct timer timer, stamp_timer;
     int64_t stamped_ms;
@@ -422,7 +420,7 @@ static void disconnect(struct envoy *e, const char *why)
         return;
     log_info("%s is gone why=\"%s\"", e->label, why);
     e->is_connected = false;
-    e->all->connected--;
+    map_del(&e->server->agentless, e->host_id);
     presence_lost(e->server->presences, e->host_id);
     list_remove(&e->waiting);
     drop_config(e);
@@ -462,9 +460,9 @@ static int handle_request(struct envoy *e, struct str metadata, struct envoy_sou
     if (!e->is_connected) {
         e->is_connected = true;
         e->since_ms = e->seen_ms;
-        e->all->connected++;
+        map_put(&s->agentless, e->host_id, e);
         presence_gained(s->presences, e->host_id);
-        hold_note_envoy(s);
+        hold_note_agentless(s);
         hold_expect_report(s, source.api == ENVOY_REST ? POLLS_REPORT_MS : REPORT_MS);
         log_info("%s is connected services=%zu", e->label, e->registration.service_count);
     }
@@ -612,7 +610,7 @@ static int check_host(const struct envoys *all, struct str host_id, const struct
 {
     const struct server_state *s = all->server;
     const struct registry_host *h = registry_host(s->registry, host_id);
-    const struct envoy *e = envoy_of(all, host_id);
+    const struct envoy *e = map_get(&s->agentless, host_id);
     char at[ADDR_TEXT_MAX];
 
     if (!h || h->state != REGISTRY_ACTIVE)
@@ -701,9 +699,8 @@ static void follow(struct envoys *all, const struct change_set *touched)
     }
 }
 
-static void recertify(void *arg)
+static void recertify(struct envoys *all)
 {
-    struct envoys *all = arg;
     const struct map_entry *one;
 
     for (size_t i = 0; (one = map_each(&all->by_host, &i));)
@@ -723,27 +720,16 @@ static void on_ejections(void *arg, const struct store_event *events, size_t cou
     follow(all, NULL);
 }
 
-static void on_evicted(void *arg, struct str host_id, const char *why)
+static void disconnect_all(const struct envoys *all, const char *why)
 {
-    const struct envoys *all = arg;
-    struct envoy *e = map_get(&all->by_host, host_id);
-
-    if (e)
-        forget(e, why);
-}
-
-static void disconnect_all(void *arg, const char *why)
-{
-    const struct envoys *all = arg;
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(&all->by_host, &i));)
         forget(e->value, why);
 }
 
-static void on_hold(void *arg)
+static void on_hold(const struct envoys *all)
 {
-    const struct envoys *all = arg;
     const struct map_entry *one;
 
     for (size_t i = 0; (one = map_each(&all->by_host, &i));) {
@@ -754,58 +740,32 @@ static void on_hold(void *arg)
     }
 }
 
-static void on_stamp(void *arg)
+static void on_stamp(struct envoys *all)
 {
-    struct envoys *all = arg;
-
-    if (all->connected > 0)
+    if (all->server->agentless.count > 0)
         timer_set(&all->stamp_timer,
                   MAX(all->stamped_ms + STAMP_MS, loop_now_ms(all->server->loop)));
 }
 
-static void on_regranted(void *arg, struct str host_id)
+void envoys_on_event(struct server_state *s, const struct server_event *event)
 {
-    const struct envoys *all = arg;
-    struct envoy *e = map_get(&all->by_host, host_id);
+    struct envoys *all = envoys_of(s);
+    struct envoy *e = event->host_id.n > 0 ? map_get(&all->by_host, event->host_id) : NULL;
 
-    if (e)
+    if (event->type == SERVER_DISCONNECTING)
+        disconnect_all(all, event->why);
+    else if (event->type == SERVER_AUTHORITY_CHANGED)
+        recertify(all);
+    else if (event->type == SERVER_HOLD_CHANGED)
+        on_hold(all);
+    else if (event->type == SERVER_STAMP_CHANGED)
+        on_stamp(all);
+    else if (event->type == SERVER_HOST_CERTIFIED && e)
+        e->host_certificate_ms = MAX(e->host_certificate_ms, event->not_after_ms);
+    else if (event->type == SERVER_HOST_REGRANTED && e)
         envoy_reconfigure_soon(e);
-}
-
-static void on_certified(void *arg, struct str host_id, int64_t not_after_ms)
-{
-    const struct envoys *all = arg;
-    struct envoy *e = map_get(&all->by_host, host_id);
-
-    if (e)
-        e->host_certificate_ms = MAX(e->host_certificate_ms, not_after_ms);
-}
-
-static size_t count_connected(void *arg)
-{
-    return ((const struct envoys *)arg)->connected;
-}
-
-const struct envoy *envoy_of(const struct envoys *all, struct str host_id)
-{
-    const struct envoy *e = map_get(&all->by_host, host_id);
-
-    return e && e->is_connected ? e : NULL;
-}
-
-static bool has_envoy(void *arg, struct str host_id)
-{
-    return envoy_of(arg, host_id) != NULL;
-}
-
-static void describe_host(void *all, struct str host_id, struct json_writer *w)
-{
-    envoy_json(envoy_of(all, host_id), w);
-}
-
-static bool follows_authority(void *all, struct str host_id)
-{
-    return envoy_follows_authority(envoy_of(all, host_id));
+    else if (event->type == SERVER_HOST_EVICTED && e)
+        forget(e, event->why);
 }
 
 static bool has_publication(const struct envoy *e, uint64_t publication)
@@ -823,17 +783,15 @@ static bool is_stuck(const struct envoy *e)
 }
 
 /* The next export of files may be a minute away, so nobody waits for it. */
-static bool awaits_envoy(void *arg, uint64_t publication, struct str *late)
+bool envoys_await(const struct server_state *s, uint64_t publication, struct str *late)
 {
-    const struct envoys *all = arg;
     const struct map_entry *one;
 
-    for (size_t i = 0; (one = map_each(&all->by_host, &i));) {
+    for (size_t i = 0; (one = map_each(&s->agentless, &i));) {
         const struct envoy *e = one->value;
-        const struct registry_host *h = registry_host(all->server->registry, e->host_id);
+        const struct registry_host *h = registry_host(s->registry, e->host_id);
 
-        if (!h || !e->is_connected || e->source.api == ENVOY_FILES || hold_is_on(all->server) ||
-            has_publication(e, publication))
+        if (!h || e->source.api == ENVOY_FILES || hold_is_on(s) || has_publication(e, publication))
             continue;
         *late = h->name;
         if (!is_stuck(e))
@@ -872,7 +830,7 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
 
 static bool has_readers(void *arg)
 {
-    return count_connected(arg) > 0;
+    return ((const struct envoys *)arg)->server->agentless.count > 0;
 }
 
 struct envoys *envoys_new(struct server_state *s, struct err *err)
@@ -894,42 +852,24 @@ struct envoys *envoys_new(struct server_state *s, struct err *err)
     peers_add_route(s->peers, &all->sign_route);
     all->record_route = envoy_record_route(s);
     peers_add_route(s->peers, &all->record_route);
-    s->host_hooks = (struct host_hooks){.on_evicted = on_evicted,
-                                        .on_regranted = on_regranted,
-                                        .on_certified = on_certified,
-                                        .on_hold = on_hold,
-                                        .on_stamp = on_stamp,
-                                        .is_connected = has_envoy,
-                                        .awaits = awaits_envoy,
-                                        .count = count_connected,
-                                        .disconnect = disconnect_all,
-                                        .describe = describe_host,
-                                        .follows_authority = follows_authority,
-                                        .recertify = recertify,
-                                        .warn = envoy_warning_of_host,
-                                        .name_proxies = envoy_warning_name_proxies,
-                                        .arg = all};
     task_init(&all->task, s->loop, run_all);
     timer_init(&all->timer, &all->task, NOTE_NEXT);
     timer_init(&all->stamp_timer, &all->task, NOTE_STAMP);
     return all;
 }
 
-void envoys_free(struct envoys *all)
+void envoys_free(void *state)
 {
-    const struct map_entry *one;
+    struct envoys *all = state;
 
-    if (!all)
-        return;
-    for (size_t i = 0; (one = map_each(&all->by_host, &i));)
-        forget(one->value, "the server stops");
+    disconnect_all(all, "the server stops");
     list_remove(&all->listener.link);
     peers_remove_route(&all->sign_route);
     peers_remove_route(&all->record_route);
     store_watch_close(all->ejection_watch);
     envoy_revocations_forget(&all->revocations);
     str_free(all->people);
-    all->server->host_hooks = (struct host_hooks){0};
+    map_done(&all->server->agentless);
     timer_stop(&all->timer);
     timer_stop(&all->stamp_timer);
     task_forget(&all->task);

@@ -15,7 +15,7 @@
  */
 #pragma once
 
-#include "cmd/server/state/state.h"
+#include "cmd/server/state/module.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/envoy_drain.h"
 
@@ -25,25 +25,25 @@
     ", and restart it"
 
 struct catalog;
-struct envoy;
 struct envoys;
 struct io;
-struct registry_host;
-struct serve_request;
 struct view_cache;
 
 struct envoys *envoys_new(struct server_state *s, struct err *err) MUST_USE;
-void envoys_free(struct envoys *all);                   /* NULL is fine */
-struct envoys *envoys_of(const struct server_state *s); /* module.c */
+void envoys_free(void *state);
+struct envoys *envoys_of(const struct server_state *s);
 
 /* A connection of HTTP/2 to the TLS port, as for serve_options.on_http2. */
 void envoys_accept(struct envoys *all, const struct serve_request *who, struct io *io);
 
-/* NULL unless it is connected */
-const struct envoy *envoy_of(const struct envoys *all, struct str host_id);
-/* Does it use only the present roots, and certificates of the present issuer? */
-bool envoy_follows_authority(const struct envoy *e);
-void envoy_json(const struct envoy *e, struct json_writer *w); /* as session_json */
+/* The hooks of struct server_module. A `host` is a struct envoy. */
+void envoys_on_event(struct server_state *s, const struct server_event *event);
+bool envoys_await(const struct server_state *s, uint64_t publication, struct str *late);
+bool envoy_follows_authority(const void *host);
+void envoy_json(const void *host, struct json_writer *w);
+int envoy_warning_of_change(const struct server_apply *q);
+void envoy_warning_of_host(struct api_call *c, struct str removed);
+const char *envoy_warning_name_proxies(struct api_call *c);
 
 bool envoy_record_has_short_drain(const struct server_state *s, struct str host_id);
 /* Would that Envoy drain a listener, if the second catalog replaced the first? */

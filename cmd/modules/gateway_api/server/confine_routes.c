@@ -1,11 +1,14 @@
-/* A Gateway's allowedRoutes say who may attach, and a ReferenceGrant who may be called. What they
+/* What an editor may do with the documents of the Kubernetes Gateway API.
+ *
+ * A Gateway's allowedRoutes say who may attach, and a ReferenceGrant who may be called. What they
  * leave open is checked here: that a route takes no request from another team, that it leads
  * nowhere with the identity of others, and that a team cannot give its namespace an admitting
  * label. */
-#include "cmd/modules/gateway_api/server/confine_routes.h"
+#include "cmd/modules/gateway_api/server/gateway_api.h"
 
 #include "cmd/modules/gateway_api/derive/sharing.h"
 #include "cmd/modules/gateway_api/kinds/gateway_api.h"
+#include "cmd/server/auth/confine_parts.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/bounded.h"
 #include "mesh/catalog/host_grants.h"

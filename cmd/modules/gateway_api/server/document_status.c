@@ -1,8 +1,10 @@
-#include "cmd/modules/gateway_api/server/document_status.h"
+/* The `status` of the documents, from the mesh as it is now, and the same as problems. */
+#include "cmd/modules/gateway_api/server/gateway_api.h"
 
 #include "cmd/modules/gateway_api/derive/sharing.h"
 #include "cmd/modules/gateway_api/derive/status.h"
 #include "cmd/modules/gateway_api/derive/verdicts.h"
+#include "cmd/server/api/problems/listening.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/catalog.h"

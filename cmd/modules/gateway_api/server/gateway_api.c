@@ -1,3 +1,6 @@
+/* The Kubernetes Gateway API in the server: what the editors of namespaces may do with its
+ * documents, the checks of a change, their `status`, and the problems of routes that are not in
+ * effect. */
 #include "cmd/modules/gateway_api/server/gateway_api.h"
 
 #include "cmd/modules/gateway_api/derive/sharing.h"
@@ -175,7 +178,9 @@ static void check_keys(struct change *x, const struct object *gateway, bool is_b
     map_done(&c.edited);
 }
 
-void gateway_api_check_selectors(struct change *x)
+/* An editor cannot change a label by which a Gateway selects namespaces, but may have written it
+ * earlier. Refuse a change that begins to select by such a label, unless it has the Namespace. */
+static void check_selectors(struct change *x)
 {
     for (size_t i = 0; i < x->objects.count; i++) {
         if (!writes_gateway(x, i))
@@ -200,7 +205,7 @@ static struct str *list_namespaces(const struct change *x, size_t *count)
     return names;
 }
 
-void gateway_api_list_admitted(struct change *x)
+static void list_admitted(struct change *x)
 {
     struct derivation *after = gateway_api_derive(x);
     size_t known_count = 0;
@@ -221,3 +226,20 @@ void gateway_api_list_admitted(struct change *x)
     }
     derivation_free(after);
 }
+
+static int on_change(struct change *x, enum server_change_step step)
+{
+    if (step == SERVER_CHANGE_CHECK)
+        check_selectors(x);
+    else if (step == SERVER_CHANGE_PREVIEW)
+        list_admitted(x);
+    return 0;
+}
+
+const struct server_module gateway_api_server = {
+    .problems = document_status_problems,
+    .on_change = on_change,
+    .may_edit = confine_routes_may_edit,
+    .review_whole_host = confine_routes_review_whole_host,
+    .document_status = document_status,
+};

@@ -3,6 +3,7 @@
 #include "cmd/modules/gossip/server/gossip_keys.h"
 #include "cmd/modules/gossip/server/gossip_servers.h"
 #include "cmd/modules/gossip/server/suspects.h"
+#include "cmd/server/api/call/api_call.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -657,12 +658,11 @@ static void start_job(void *arg)
     set_timer(z);
 }
 
-void gossip_zones_free(struct gossip_zones *z)
+void gossip_zones_free(void *state)
 {
+    struct gossip_zones *z = state;
     const struct map_entry *e;
 
-    if (!z)
-        return;
     jobs_remove(&z->server->jobs, &z->job);
     store_watch_close(z->watch);
     gossip_servers_free(z->others);
@@ -679,8 +679,9 @@ void gossip_zones_free(struct gossip_zones *z)
     mem_free(z);
 }
 
-struct gossip_zones *gossip_zones_new(struct server_state *s, struct err *err)
+void *gossip_zones_new(struct api *api, struct err *err)
 {
+    struct server_state *s = api->server;
     struct gossip_zones *z = MEM_NEW(struct gossip_zones);
 
     z->server = s;

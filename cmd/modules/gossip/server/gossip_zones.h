@@ -9,7 +9,7 @@
  *            sends it to the agents, on every server. gossip_servers.h is the rest of what servers
  *            share.
  * Limits:    GOSSIP_AWAY_MAX hosts in one report of an agent; the rest is ignored.
- * Ownership: module.c owns it. The keys are stored by cmd/modules/gossip/server/gossip_keys.h.
+ * Ownership: it is the module's state. The keys are stored by gossip_keys.h.
  * Threads:   the server's loop.
  */
 #pragma once
@@ -20,15 +20,14 @@
 #define GOSSIP_AWAY_MAX 1000u
 #define GOSSIP_STEP_MS  30000 /* of a rotation: agents connect again in half of it */
 
+struct api;
 struct gossip_zones;
 struct json_writer;
 struct ledger_audit;
-struct server_state;
 struct session;
 
-struct gossip_zones *gossip_zones_new(struct server_state *s, struct err *err);
-void gossip_zones_free(struct gossip_zones *z);                     /* NULL is fine */
-struct gossip_zones *gossip_zones_of(const struct server_state *s); /* module.c */
+void *gossip_zones_new(struct api *api, struct err *err);
+void gossip_zones_free(void *state);
 
 /* `zone`: "REGION/ZONE", or empty for hosts without a locality. */
 int gossip_zones_enable(struct gossip_zones *z, struct str zone, struct ledger_audit *audit,

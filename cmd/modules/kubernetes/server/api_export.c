@@ -1,8 +1,9 @@
-/* /v1/export/istio: the services of this mesh as ServiceEntries for a cluster with Istio, whose
- * sidecars reach them through this mesh's gateways with AUTO_PASSTHROUGH. */
-#include "cmd/modules/kubernetes/server/api_export.h"
+/* Exports the services of this mesh as ServiceEntries for a cluster with Istio, whose sidecars
+ * reach them through the gateways of this mesh with AUTO_PASSTHROUGH. */
 #include "cmd/modules/kubernetes/server/export_routes.h"
+#include "cmd/server/api/call/api_call.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/state/module.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
@@ -14,7 +15,7 @@
 
 #define TLS_MODE_LABEL "security.istio.io/tlsMode"
 
-const char *const api_export_query[] = {"namespace", NULL};
+static const char *const api_export_query[] = {"namespace", NULL};
 
 /* The gateways of the mesh's own hosts, and the documents that may select them. */
 struct exporter {
@@ -314,7 +315,7 @@ static void write_entry(const struct exporter *x, const struct service *s, struc
     json_end(w);
 }
 
-void api_export_istio(struct api_call *c)
+static void api_export_istio(struct api_call *c)
 {
     const struct exporter x = export_of(c->server->publish, &c->arena);
     struct node *problems = node_new(&c->arena, NODE_LIST);
@@ -355,3 +356,15 @@ void api_export_istio(struct api_call *c)
     json_end(w);
     api_end(c, 200);
 }
+
+/* clang-format off */
+static const struct api_route routes[] = {
+    {"GET", "/v1/export/istio", ACCESS_VIEW, api_export_istio,
+     .summary = "Describe the services and roots for a cluster with Istio", .query = api_export_query},
+    {0},
+};
+/* clang-format on */
+
+const struct server_module kubernetes_server = {
+    .routes = routes,
+};

@@ -1,13 +1,14 @@
-/* /v1/address and /v1/providers: what machines need to join by an IdentityProvider. */
-#include "cmd/modules/providers/server/api_providers.h"
-
+/* Verifies the tokens of OpenID Connect providers, for the logins of operators and for joins. */
 #include "cmd/modules/providers/server/admission.h"
+#include "cmd/modules/providers/server/api_login.h"
 #include "cmd/modules/providers/server/login.h"
+#include "cmd/modules/providers/server/review.h"
+#include "cmd/server/api/routes/routes.h"
 #include "cmd/server/hosts/enrol.h"
 #include "pki/ca.h"
 #include "pki/token.h"
 
-void api_get_address(struct api_call *c)
+static void api_get_address(struct api_call *c)
 {
     struct str endpoints[TOKEN_ENDPOINTS_MAX];
     const size_t count = enrol_endpoints(c->server, endpoints);
@@ -24,7 +25,7 @@ struct check_request {
     struct str id_token;
 };
 
-const struct request_member api_check_provider_body[] = {
+static const struct request_member api_check_provider_body[] = {
     {"idToken", REQUEST_TEXT, offsetof(struct check_request, id_token), .is_required = true},
     {0},
 };
@@ -89,7 +90,7 @@ static void write_login(struct api_call *c, const struct verified *v)
     json_end(w);
 }
 
-void api_check_provider(struct api_call *c)
+static void api_check_provider(struct api_call *c)
 {
     struct check_request request = {0};
     struct provider_refusal refusal;
@@ -118,3 +119,58 @@ void api_check_provider(struct api_call *c)
         write_login(c, &v);
     api_end(c, 200);
 }
+
+/* ---- the module ---- */
+
+extern const struct server_module providers_server;
+
+struct providers *providers_of(const struct server_state *s)
+{
+    return server_module_state(s, &providers_server);
+}
+
+static void on_event(struct server_state *s, const struct server_event *e)
+{
+    if (e->type == SERVER_HOST_ADMITTED)
+        admission_note_address(s, node_text(e->join, "provider"),
+                               node_text(e->join, "meshAddress"));
+}
+
+static void revoke_logins(struct api_call *c)
+{
+    c->params[0] = login_name(c->params[0], c->params[1], &c->arena);
+    api_revoke_operator(c);
+}
+
+/* clang-format off */
+static const struct api_route routes[] = {
+    {"DELETE", "/v1/operators/{provider}/{operator}", ACCESS_ADMIN, revoke_logins,
+     .summary = "Revoke the credentials of somebody's logins", .query = api_revoke_operator_query},
+    {"GET", "/v1/login", ACCESS_ANYONE, api_list_logins,
+     .summary = "List the providers that offer a login"},
+    {"POST", "/v1/login", ACCESS_ANYONE, api_log_in, .body_max = LOGIN_BODY_BYTES,
+     .summary = "Exchange a provider's token for a credential", .body = api_login_body,
+     .details = "503 with Retry-After while the provider's keys are fetched."},
+    {"DELETE", "/v1/login", ACCESS_VIEW, api_log_out, .filters = true,
+     .summary = "Revoke the caller's credential, if it came by a login"},
+    {"GET", "/v1/address", ACCESS_VIEW, api_get_address, .filters = true,
+     .summary = "Read the address of the mesh, for joining and logging in by a provider"},
+    {"POST", "/v1/providers/{provider}/check", ACCESS_ADMIN, api_check_provider,
+     .summary = "Show how a provider judges a token", .body = api_check_provider_body,
+     .details = "Returns its `claims`, whether it is `valid`, and the rules for `join` and "
+                "`login`."},
+    {0},
+};
+/* clang-format on */
+
+const struct server_module providers_server = {
+    .open = providers_new,
+    .close = providers_free,
+    .on_event = on_event,
+    .problems = providers_problems,
+    .expiries = admission_list_addresses,
+    .on_change = review_change,
+    .admit = admission_judge,
+    .join_rules = admission_list_rules,
+    .routes = routes,
+};

@@ -7,14 +7,13 @@
 #include "cmd/modules/providers/server/digest.h"
 #include "cmd/modules/providers/server/provider_rows.h"
 #include "cmd/modules/providers/server/review.h"
+#include "cmd/server/api/call/api_call.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/state/reply.h"
-#include "mesh/analysis/validate_set.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -96,11 +95,12 @@ static void add_open_rule(struct problems *p, struct str name, const char *list,
         index + 1, list, STR_ARG(name));
 }
 
-void providers_problems(const struct server_state *s, struct problems *p)
+void providers_problems(const struct api *api, const struct map *elsewhere, struct problems *p)
 {
     size_t count;
-    struct object *const *objects = publish_objects(s->publish, &count);
+    struct object *const *objects = publish_objects(api->server->publish, &count);
 
+    (void)elsewhere;
     for (size_t i = 0; i < count; i++) {
         const struct identity_provider *x = objects[i]->spec;
 
@@ -434,8 +434,9 @@ static void stop_job(void *arg)
     all->is_current = all->is_waiting = false;
 }
 
-struct providers *providers_new(struct server_state *s, struct err *err)
+void *providers_new(struct api *api, struct err *err)
 {
+    struct server_state *s = api->server;
     struct providers *all = MEM_NEW(struct providers);
 
     all->server = s;
@@ -453,10 +454,10 @@ struct providers *providers_new(struct server_state *s, struct err *err)
     return all;
 }
 
-void providers_free(struct providers *all)
+void providers_free(void *state)
 {
-    if (!all)
-        return;
+    struct providers *all = state;
+
     jobs_remove(&all->server->jobs, &all->job);
     stop_job(all);
     store_watch_close(all->watch);

@@ -5,7 +5,7 @@
  *            has the logins reviewed when the rules change (review.h).
  * Errors:    a failed fetch raises a problem and is repeated. The last keys, which are also in the
  *            store, serve for PROVIDERS_KEYS_KEEP_MS.
- * Ownership: module.c owns it. Documents are valid until the end of the turn.
+ * Ownership: it is the module's state. Documents are valid until the end of the turn.
  * Threads:   the server's loop.
  * Safety:    a document cannot make the server call a link-local or cloud metadata address.
  */
@@ -17,18 +17,19 @@
 
 #define PROVIDERS_KEYS_KEEP_MS (24ll * 3600 * 1000)
 
+struct api;
 struct problems;
 struct providers;
 struct serve_request;
 
-struct providers *providers_new(struct server_state *s, struct err *err) MUST_USE;
-void providers_free(struct providers *all);                   /* NULL is fine */
-struct providers *providers_of(const struct server_state *s); /* module.c */
+void *providers_new(struct api *api, struct err *err);
+void providers_free(void *state);
+struct providers *providers_of(const struct server_state *s);
 
 /* NULL if there is no such provider. */
 const struct identity_provider *providers_find(const struct server_state *s, struct str name);
 /* Add the stored rules that strangers could meet. */
-void providers_problems(const struct server_state *s, struct problems *p);
+void providers_problems(const struct api *api, const struct map *elsewhere, struct problems *p);
 /* Fetch a provider's keys, unless that has just happened. Returns true while new ones are
  * awaited. */
 bool providers_refresh(struct server_state *s, struct str name);

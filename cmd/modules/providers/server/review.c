@@ -2,7 +2,9 @@
 
 #include "cmd/modules/providers/documents/shared_issuers.h"
 #include "cmd/modules/providers/server/digest.h"
-#include "mesh/analysis/validate_set.h"
+#include "cmd/server/auth/confine.h"
+#include "cmd/server/change/change.h"
+#include "cmd/server/publish/publish.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/os/log.h"
 #include "store/records/ledger.h"
@@ -166,17 +168,20 @@ static void warn_of_hosts(const struct server_state *s, const struct object_meta
                          "one out");
 }
 
-void review_warn_of_change(const struct server_state *s, const struct object_list *objects,
-                           size_t deletion_count, struct findings *f)
+int review_change(struct change *x, enum server_change_step step)
 {
-    for (size_t i = 0; i < objects->count; i++) {
-        const struct object *o = objects->items[i];
-        const bool is_deleted = i >= objects->count - deletion_count;
+    for (size_t i = 0; i < x->objects.count; i++) {
+        const struct object *o = x->objects.items[i];
+        const bool is_deleted = change_deletes(x, i);
 
         if (o->meta.kind->id != KIND_IDENTITY_PROVIDER)
             continue;
-        warn_of_logins(s, &o->meta, is_deleted ? NULL : o->spec, f);
-        if (is_deleted)
-            warn_of_hosts(s, &o->meta, f);
+        if (step == SERVER_CHANGE_CONFINE)
+            confine_refuse_kind(publish_index(x->to->server->publish), o, is_deleted, &x->findings);
+        if (step == SERVER_CHANGE_WARN)
+            warn_of_logins(x->to->server, &o->meta, is_deleted ? NULL : o->spec, &x->findings);
+        if (step == SERVER_CHANGE_WARN && is_deleted)
+            warn_of_hosts(x->to->server, &o->meta, &x->findings);
     }
+    return 0;
 }

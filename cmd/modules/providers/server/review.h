@@ -10,7 +10,7 @@
 #pragma once
 
 #include "cmd/modules/providers/server/rights.h"
-#include "cmd/server/state/state.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/map.h"
 
 struct review {
@@ -30,7 +30,6 @@ struct str review_add_provider(struct review *r, struct str name,
 /* Revoke the credentials that these providers no longer give. */
 int review_revoke(struct review *r, struct err *err) MUST_USE;
 
-/* Warn of the credentials that a change would revoke, and of the hosts that a deleted provider
- * leaves. The last objects of the change are deletions. */
-void review_warn_of_change(const struct server_state *s, const struct object_list *objects,
-                           size_t deletion_count, struct findings *f);
+/* Keep editors from an IdentityProvider, which could make them administrators. Warn of the
+ * credentials that a change would revoke, and of the hosts that a deleted provider leaves. */
+int review_change(struct change *x, enum server_change_step step);

@@ -1,7 +1,7 @@
 /* Undo a change that has broken a site which worked.
  *
  * Flow:      whoever has made the change calls this after a wait that has failed. So does the
- *            server (cmd/modules/sites/server/site_watch.h), in case they have gone.
+ *            server (cmd/modules/sites/server/site_watch.c), in case they have gone.
  * Errors:    told (tell.h).
  */
 #pragma once

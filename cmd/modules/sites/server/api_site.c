@@ -1,15 +1,18 @@
-/* Turns a request into the arguments of weft publish, and its results into the response. */
+/* Sites in the server: the API of weft publish, their problems, and the watch over a change. This
+ * file turns a request into the options of that command, and its results into the response. */
 #include "cmd/common/tell.h"
 #include "cmd/modules/sites/common/publish.h"
 #include "cmd/modules/sites/server/api_sites.h"
+#include "cmd/modules/sites/server/site_problems.h"
 #include "cmd/operation/tree.h"
 #include "cmd/server/api/dispatch/operation.h"
+#include "cmd/server/api/dispatch/peer_query.h"
 
 /* Limit (Documents): Values in a request for a site, such as hosts and allowed addresses.
  * If exceeded: 422. */
 #define SITE_VALUES_MAX 2000u
 
-const char *const api_site_query[] = {OPERATION_QUERY, NULL};
+static const char *const api_site_query[] = {OPERATION_QUERY, NULL};
 
 #define TYPE_OF_SWITCH          REQUEST_BOOL
 #define TYPE_OF_TEXT            REQUEST_TEXT
@@ -18,7 +21,7 @@ const char *const api_site_query[] = {OPERATION_QUERY, NULL};
 #define FORM_OF_TEXT(value)     " The value is as " value " of `weft publish`."
 #define FORM_OF_REPEATED(value) " Each item is as " value " of `weft publish`."
 
-const struct request_member api_site_body[] = {
+static const struct request_member api_site_body[] = {
     {"hosts", REQUEST_TEXTS, .about = "Further host names."},
 #define SETTING(id, member, flag, letter, kind, value, removal, separator, help)                   \
     {member, TYPE_OF_##kind, .about = help FORM_OF_##kind(value)},
@@ -155,17 +158,52 @@ static int remove_site(const struct api_user *user, const struct operation_input
     return run_on_site(user, in, publish_remove);
 }
 
-void api_get_site(struct api_call *c)
+static void api_get_site(struct api_call *c)
 {
     operation_start(c, read_site);
 }
 
-void api_put_site(struct api_call *c)
+static void api_put_site(struct api_call *c)
 {
     operation_start(c, change_site);
 }
 
-void api_delete_site(struct api_call *c)
+static void api_delete_site(struct api_call *c)
 {
     operation_start(c, remove_site);
 }
+
+/* clang-format off */
+static const struct api_route routes[] = {
+    {"GET", "/v1/sites", ACCESS_VIEW, api_list_sites,
+     .summary = "List the sites of `weft publish`", .place = API_PREFERS_WRITER, .query = api_sites_query,
+     .peer_query = PEER_QUERY_STATES | PEER_QUERY_GATEWAYS,
+     .details = "Each has `hosts`, `destination`, `gateways` and `certificate`, whose state is "
+                "`incomplete` if it `lacks` a host. A site with "
+                "`restrictions` has `bypass` if its service accepts plaintext, with "
+                "`loopbackOnly` if its programs listen only on loopback; `bypasses` has these for all its services, and `gaps` says what the restrictions miss. `problem` says why a site does not answer. The response also "
+                "has the `gateways`, `providers` and `dnsZones` that a site can use."},
+    {"GET", "/v1/sites/{site}", ACCESS_VIEW, api_get_site, .summary = "Read a site",
+     .place = API_ANY_SERVER, .details = "Its `settings` are the body that would make it."},
+    {"PUT", "/v1/sites/{site}", ACCESS_EDIT, api_put_site, .summary = "Create or change a site",
+     .place = API_ANY_SERVER, .query = api_site_query, .body = api_site_body, .body_name = "SiteSettings",
+     .details = "It [does what `weft publish` does](http-api.md#sites-and-callers)."},
+    {"DELETE", "/v1/sites/{site}", ACCESS_EDIT, api_delete_site, .summary = "Remove a site",
+     .place = API_ANY_SERVER, .query = api_site_query},
+    {"GET", "/v1/credentials/status", ACCESS_VIEW, api_list_credential_status, .filters = true,
+     .summary = "List the certificates of Credentials", .place = API_PREFERS_WRITER,
+     .query = api_credential_status_query,
+     .details = "A `certificate` has `state` (`valid`, `expired`, `former` or `missing`), `names`, "
+                "`issuer` and `notAfter`; with ACME also `ordering`, `problem` and `nextOrder`."},
+    {"POST", "/v1/namespaces/{ns}/credentials/{name}/order", ACCESS_ADMIN, api_order_certificate,
+     .summary = "End the pause after a failed ACME order",
+     .details = "A certificate that is not due is replaced only with `renew`.", .query = api_order_query},
+    {0},
+};
+/* clang-format on */
+
+const struct server_module sites_server = {
+    .problems = site_problems,
+    .on_apply = site_watch_on_apply,
+    .routes = routes,
+};

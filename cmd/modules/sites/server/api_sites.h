@@ -2,6 +2,7 @@
 #pragma once
 
 #include "cmd/server/api/call/api_call.h"
+#include "cmd/server/state/module.h"
 
 /* api_sites.c */
 void api_list_sites(struct api_call *c);
@@ -12,9 +13,5 @@ extern const char *const api_sites_query[], *const api_credential_status_query[]
 /* Return the item of /v1/sites with this label, in the arena of the call; or NULL. */
 const struct node *api_describe_site(struct api_call *c, struct str label);
 
-/* api_site.c */
-void api_get_site(struct api_call *c);
-void api_put_site(struct api_call *c);
-void api_delete_site(struct api_call *c);
-extern const struct request_member api_site_body[];
-extern const char *const api_site_query[];
+/* site_watch.c */
+int site_watch_on_apply(const struct server_apply *q);

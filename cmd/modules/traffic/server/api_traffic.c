@@ -1,7 +1,7 @@
-/* What agents know of the traffic: /v1/traffic, /v1/requests and /v1/callers. */
-#include "cmd/modules/traffic/server/api_traffic.h"
-
+/* Collects the agents' counts of calls, keeps their history, and finds incidents in it. */
+#include "cmd/modules/traffic/server/bypass_warning.h"
 #include "cmd/modules/traffic/server/traffic.h"
+#include "cmd/server/api/call/api_call.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/requests.h"
@@ -11,11 +11,11 @@
 #include "proxy/telemetry/calls/record_query.h"
 #include "store/records/registry.h"
 
-const char *const api_traffic_query[] = {"namespace", "service", "history", NULL};
-const char *const api_counts_query[] = {
+static const char *const api_traffic_query[] = {"namespace", "service", "history", NULL};
+static const char *const api_counts_query[] = {
     "last",    "from",    "to",   "by",       "step",  "limit",  "reporter", "caller",
     "service", "version", "host", "instance", "route", "status", "cause",    NULL};
-const char *const api_findings_query[] = {"last", "from", "to", NULL};
+static const char *const api_findings_query[] = {"last", "from", "to", NULL};
 
 static void reply(struct api_call *c, struct traffic_query *q)
 {
@@ -23,7 +23,7 @@ static void reply(struct api_call *c, struct traffic_query *q)
     traffic_reply(traffic_of(c->server), c->r, q);
 }
 
-void api_traffic(struct api_call *c)
+static void api_traffic(struct api_call *c)
 {
     struct traffic_query q = {.kind = TRAFFIC_EDGES};
     struct str history = STR("false");
@@ -40,7 +40,7 @@ void api_traffic(struct api_call *c)
     reply(c, &q);
 }
 
-void api_traffic_counts(struct api_call *c)
+static void api_traffic_counts(struct api_call *c)
 {
     struct traffic_query q = {.kind = TRAFFIC_COUNTS};
     struct err err;
@@ -51,7 +51,7 @@ void api_traffic_counts(struct api_call *c)
         reply(c, &q);
 }
 
-void api_traffic_findings(struct api_call *c)
+static void api_traffic_findings(struct api_call *c)
 {
     struct traffic_query q = {.kind = TRAFFIC_FINDINGS};
     struct err err;
@@ -124,7 +124,7 @@ static bool check_hosts(struct api_call *c, const struct node *hosts)
 }
 
 /* This table only describes the body: the agents have to read it too, with record_query_read(). */
-const struct request_member api_requests_body[] = {
+static const struct request_member api_requests_body[] = {
     {.name = "id", .type = REQUEST_TEXT},
     {.name = "service", .type = REQUEST_TEXT},
     {.name = "path", .type = REQUEST_TEXT},
@@ -146,7 +146,7 @@ const struct request_member api_requests_body[] = {
     {0},
 };
 
-void api_requests(struct api_call *c)
+static void api_requests(struct api_call *c)
 {
     struct record_query query;
     struct node *body;
@@ -172,7 +172,7 @@ void api_requests(struct api_call *c)
     c->r->on_gone = on_gone;
 }
 
-void api_list_callers(struct api_call *c)
+static void api_list_callers(struct api_call *c)
 {
     const struct elsewhere elsewhere = peer_query_rows(c->peer_query, PEER_QUERY_CALLERS);
     struct err err;
@@ -186,3 +186,50 @@ void api_list_callers(struct api_call *c)
     peer_query_write_silent(c->peer_query, &c->writer);
     api_end(c, 200);
 }
+
+/* ---- the module ---- */
+
+extern const struct server_module traffic_server;
+
+struct traffic *traffic_of(const struct server_state *s)
+{
+    return server_module_state(s, &traffic_server);
+}
+
+static void warn_of_drain(struct api_call *c, const struct instance_choice *choice,
+                          struct node *list)
+{
+    bypass_warning_of_drain(c, choice, list);
+    traffic_refresh(traffic_of(c->server)); /* for the question after the drain */
+}
+
+/* clang-format off */
+static const struct api_route routes[] = {
+    {"GET", "/v1/callers", ACCESS_VIEW, api_list_callers,
+     .summary = "List the mutual TLS callers of each service", .peer_query = PEER_QUERY_CALLERS,
+     .details = "Each has its first and last day (`seen`). `unknown` lists the hosts that have "
+                "not reported."},
+    {"GET", "/v1/traffic", ACCESS_VIEW, api_traffic, .filters = true,
+     .summary = "List who calls whom, with the last hour", .query = api_traffic_query},
+    {"GET", "/v1/traffic/counts", ACCESS_VIEW, api_traffic_counts, .filters = true,
+     .summary = "Count the calls of a time within the last eight days", .query = api_counts_query},
+    {"GET", "/v1/traffic/findings", ACCESS_VIEW, api_traffic_findings, .filters = true,
+     .summary = "List the incidents in the traffic", .query = api_findings_query},
+    {"POST", "/v1/requests", ACCESS_VIEW, api_requests, .body_max = REQUESTS_BODY_BYTES,
+     .summary = "Query the recent requests of all agents", .place = API_ANY_SERVER, .body = api_requests_body,
+     .only_reads = true},
+    {0},
+};
+/* clang-format on */
+
+const struct server_module traffic_server = {
+    .open = traffic_new,
+    .close = traffic_free,
+    .status = traffic_write_status,
+    .metrics = traffic_metrics,
+    .describe_host = traffic_write_not_listening,
+    .may_restart = traffic_may_restart,
+    .warn_of_drain = warn_of_drain,
+    .on_apply = bypass_warning_of_change,
+    .routes = routes,
+};

@@ -118,7 +118,7 @@ static void examine_host(const struct search *x, struct str host, struct bypass_
     if (!h)
         return;
     who = caller_at(x, h, &c->party);
-    c->has_envoy = presence_has_envoy(x->server->presences, h->id);
+    c->has_envoy = presence_is_agentless(x->server->presences, h->id);
     c->lacks_service = !sees_service(x, &who);
     c->is_unroutable |= c->has_envoy || c->lacks_service;
 }

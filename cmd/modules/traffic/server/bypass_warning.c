@@ -8,6 +8,7 @@
 #include "cmd/server/change/change.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/bounded.h"
+#include "mesh/catalog/route_needs.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/module.h"
 #include "mesh/kinds/protection.h"
@@ -168,7 +169,8 @@ static void warn_of_monitors(const struct api_call *c, struct change *x,
     map_done(&names);
 }
 
-void bypass_warning_add(const struct api_call *c, struct change *x, const struct change_result *r)
+static void warn_of_routes(const struct api_call *c, struct change *x,
+                           const struct change_result *r)
 {
     const struct history *h = traffic_history(traffic_of(c->server));
     const struct map_entry *e;
@@ -193,4 +195,41 @@ void bypass_warning_add(const struct api_call *c, struct change *x, const struct
     }
     bypass_end(calls);
     map_done(&routed);
+}
+
+int bypass_warning_of_change(const struct server_apply *q)
+{
+    if (q->step == SERVER_APPLY_EXAMINED)
+        warn_of_routes(q->call, q->change, q->result);
+    return 0;
+}
+
+/* A service that only selects an instance does not count. */
+static const struct workload *find_chosen(const struct service *s,
+                                          const struct instance_choice *choice)
+{
+    for (size_t i = 0; i < s->workload_count; i++) {
+        if (instance_choice_has(choice, s->workloads[i]) && str_eq(s->workloads[i]->name, s->name))
+            return s->workloads[i];
+    }
+    return NULL;
+}
+
+void bypass_warning_of_drain(struct api_call *c, const struct instance_choice *choice,
+                             struct node *list)
+{
+    struct arena *a = &c->arena;
+    const struct catalog *all = publish_catalog(c->server->publish);
+    struct bypass *calls = bypass_begin(c->server, traffic_history(traffic_of(c->server)), a);
+
+    for (size_t i = 0; i < all->service_count; i++) {
+        const struct service *s = all->services[i];
+        const struct workload *w = find_chosen(s, choice);
+        const struct str text =
+            w ? bypass_describe(s, bypass_find(calls, s, w->host), a) : STR_NONE;
+
+        if (text.n > 0)
+            node_append(list, node_string(a, text));
+    }
+    bypass_end(calls);
 }

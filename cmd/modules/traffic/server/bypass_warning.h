@@ -1,12 +1,13 @@
-/* The warning of a change about callers that will not follow its routes, because they call by
- * address (cmd/modules/traffic/server/bypass.h).
+/* The warnings about callers that will not follow a route or a drain, because they call by address
+ * (bypass.h).
  *
  * Threads:   the server's loop.
  */
 #pragma once
 
-struct api_call;
-struct change;
-struct change_result;
+#include "cmd/server/state/module.h"
 
-void bypass_warning_add(const struct api_call *c, struct change *x, const struct change_result *r);
+int bypass_warning_of_change(const struct server_apply *q);
+/* Add a sentence for each service whose callers would go on calling the chosen instances. */
+void bypass_warning_of_drain(struct api_call *c, const struct instance_choice *choice,
+                             struct node *list);

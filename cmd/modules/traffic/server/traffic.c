@@ -9,6 +9,7 @@
 #include "cmd/modules/traffic/server/incidents/changes.h"
 #include "cmd/modules/traffic/server/incidents/judgement.h"
 #include "cmd/modules/traffic/server/own_part.h"
+#include "cmd/server/api/call/api_call.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/requests.h"
 #include "cmd/server/state/reply.h"
@@ -554,13 +555,15 @@ void traffic_refresh(struct traffic *t)
         start_round(t);
 }
 
-struct traffic *traffic_new(struct server_state *s, struct questions *questions)
+void *traffic_new(struct api *api, struct err *err)
 {
+    struct server_state *s = api->server;
     struct traffic *t = MEM_NEW(struct traffic);
 
+    (void)err;
     t->server = s;
-    t->questions = questions;
-    t->failing = failing_new(s, questions);
+    t->questions = api->questions;
+    t->failing = failing_new(s, api->questions);
     t->saved_ms = loop_now_ms(s->loop);
     t->read_ms = t->saved_ms - TRAFFIC_LINGER_MS;
     list_init(&t->readers);
@@ -577,10 +580,10 @@ struct traffic *traffic_new(struct server_state *s, struct questions *questions)
     return t;
 }
 
-void traffic_free(struct traffic *t)
+void traffic_free(void *state)
 {
-    if (!t)
-        return;
+    struct traffic *t = state;
+
     if (t->question)
         question_cancel(t->question);
     failing_free(t->failing);

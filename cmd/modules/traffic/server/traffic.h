@@ -17,7 +17,7 @@
 
 #define TRAFFIC_LINGER_MS 600000
 
-struct questions;
+struct api;
 struct registry_host;
 struct traffic;
 
@@ -28,10 +28,9 @@ struct traffic_query {
     struct str own;             /* the namespaces of a caller who reads only these, or empty */
 };
 
-struct traffic *traffic_new(struct server_state *s, struct questions *questions);
-/* Call after the API's listeners are freed, and before `questions` is. NULL is fine. */
-void traffic_free(struct traffic *t);
-struct traffic *traffic_of(const struct server_state *s); /* module.c; NULL while it is not open */
+void *traffic_new(struct api *api, struct err *err);
+void traffic_free(void *state);
+struct traffic *traffic_of(const struct server_state *s); /* NULL while it is not open */
 /* Respond, at once or after the next round. The query is copied. */
 void traffic_reply(struct traffic *t, struct serve_request *r, const struct traffic_query *q);
 /* Begin a round for traffic_history(), unless the last is recent. `t` may be NULL. */

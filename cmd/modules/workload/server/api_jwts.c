@@ -1,10 +1,11 @@
-/* The JWTs of services: issuing them to hosts, and their keys. Any server answers. */
-#include "cmd/modules/workload/server/api_jwts.h"
-
+/* Signs JWTs for services, and publishes the keys that verify them as a JSON Web Key Set. */
 #include "cmd/modules/workload/common/service_jwt.h"
 #include "cmd/modules/workload/server/jwt_signer.h"
+#include "cmd/server/api/call/api_call.h"
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/mem.h"
+#include "mesh/document/settings.h"
 #include "mesh/schema/identity.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
@@ -21,7 +22,7 @@ static const struct request_member item_members[] = {
     {0},
 };
 
-const struct request_member api_jwts_body[] = {
+static const struct request_member api_jwts_body[] = {
     {"requests", REQUEST_ARRAY, .is_required = true, .items = item_members},
     {0},
 };
@@ -92,7 +93,7 @@ static int read_requests(struct api_call *c, const struct registry_host *h,
     return jwt_signer_check(jwt_signer_of(c->server), err);
 }
 
-void api_issue_jwts(struct api_call *c)
+static void api_issue_jwts(struct api_call *c)
 {
     const struct registry_host *h = registry_host(c->server->registry, c->caller.host_id);
     const struct node *list = NULL;
@@ -114,7 +115,7 @@ void api_issue_jwts(struct api_call *c)
 
 /* ---- the keys ---- */
 
-void api_get_jwks(struct api_call *c)
+static void api_get_jwks(struct api_call *c)
 {
     jwt_keys_write_public(jwt_signer_keys(jwt_signer_of(c->server)), loop_wall_ms(c->server->loop),
                           api_begin(c));
@@ -127,7 +128,7 @@ static int check_issuer(const struct api_call *c, struct err *err)
                                                   : jwt_signer_check(jwt_signer_of(c->server), err);
 }
 
-void api_get_jwt_keys(struct api_call *c)
+static void api_get_jwt_keys(struct api_call *c)
 {
     const struct jwt_keys *keys = jwt_signer_keys(jwt_signer_of(c->server));
     const int64_t now_ms = loop_wall_ms(c->server->loop);
@@ -202,17 +203,70 @@ static void change_keys(struct api_call *c, const char *action, jwt_keys_change_
     c->r->on_gone = on_gone;
 }
 
-void api_add_jwt_key(struct api_call *c)
+static void api_add_jwt_key(struct api_call *c)
 {
     change_keys(c, "jwks.new-key", jwt_keys_add);
 }
 
-void api_use_jwt_key(struct api_call *c)
+static void api_use_jwt_key(struct api_call *c)
 {
     change_keys(c, "jwks.use-new-key", jwt_keys_use_next);
 }
 
-void api_drop_jwt_keys(struct api_call *c)
+static void api_drop_jwt_keys(struct api_call *c)
 {
     change_keys(c, "jwks.drop-other-keys", jwt_keys_drop_others);
 }
+
+/* ---- the module ---- */
+
+extern const struct server_module workload_server;
+
+struct jwt_signer *jwt_signer_of(const struct server_state *s)
+{
+    return server_module_state(s, &workload_server);
+}
+
+static void check_settings(struct settings_section *all, struct str file, struct findings *f)
+{
+    for (const struct settings_section *x = all; x; x = x->next) {
+        const struct server_settings *s = x->values;
+        struct err err;
+
+        if (x->type == server_ini()->types && s->service_jwt_issuer &&
+            service_jwt_check_issuer(str_from(s->service_jwt_issuer), &err))
+            (void)settings_report(f, file, x, "service_jwt_issuer", FIND_VALUE, "%s", err.text);
+    }
+}
+
+/* clang-format off */
+static const struct api_route routes[] = {
+    {"GET", "/v1/jwks", ACCESS_ANYONE, api_get_jwks,
+     .summary = "Read the public keys for the JWTs of services"},
+    {"GET", "/v1/authority/jwks", ACCESS_VIEW, api_get_jwt_keys,
+     .summary = "Read the state of the keys for JWTs",
+     .details = "It has the `issuer`, the public keys as `jwks`, and `items` with each key's `id` "
+                "and `state` (`signing`, `next` or `former`)."},
+    {"POST", "/v1/authority/jwks/new-key", ACCESS_ADMIN, api_add_jwt_key,
+     .summary = "Make the next key for JWTs", .place = API_ANY_SERVER},
+    {"POST", "/v1/authority/jwks/use-new-key", ACCESS_ADMIN, api_use_jwt_key,
+     .summary = "Sign JWTs with the next key", .place = API_ANY_SERVER},
+    {"POST", "/v1/authority/jwks/drop-other-keys", ACCESS_ADMIN, api_drop_jwt_keys,
+     .summary = "List only the key that signs JWTs", .place = API_ANY_SERVER},
+    {"POST", "/v1/agent/jwts", ACCESS_AGENT, api_issue_jwts,
+     .summary = "Issue JWTs to the services of a host", .body = api_jwts_body,
+     .place = API_ANY_SERVER,
+     .details = "Each request has `namespace`, `service`, `account` and `audience`. Its item in "
+                "`jwts` has a `token` or a `problem`, with `refused` if the host lacks the grant."},
+    {0},
+};
+/* clang-format on */
+
+const struct server_module workload_server = {
+    .open = jwt_signer_new,
+    .close = jwt_signer_free,
+    .check_settings = check_settings,
+    .key_row = &jwt_keys_row,
+    .carry_over = jwt_keys_carry_over,
+    .routes = routes,
+};

@@ -3,6 +3,7 @@
 #include <assert.h>
 
 #include "cmd/modules/workload/common/service_jwt.h"
+#include "cmd/server/api/call/api_call.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/secret.h"
@@ -322,8 +323,9 @@ static void run(struct task *t, unsigned notes)
 
 /* ---- interface ---- */
 
-struct jwt_signer *jwt_signer_new(struct server_state *s, struct err *err)
+void *jwt_signer_new(struct api *api, struct err *err)
 {
+    struct server_state *s = api->server;
     struct jwt_signer *j = MEM_NEW(struct jwt_signer);
 
     j->server = s;
@@ -343,10 +345,10 @@ struct jwt_signer *jwt_signer_new(struct server_state *s, struct err *err)
     return j;
 }
 
-void jwt_signer_free(struct jwt_signer *j)
+void jwt_signer_free(void *state)
 {
-    if (!j)
-        return;
+    struct jwt_signer *j = state;
+
     key_row_follower_free(j->follower);
     list_remove(&j->handler.link);
     jwt_change_cancel(j->change);

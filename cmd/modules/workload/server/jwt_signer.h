@@ -4,7 +4,7 @@
  * Flow:      the first server with service_jwt_issuer makes a key. Every server follows the row,
  *            and sends the public keys to its agents at the welcome and after each change. Earlier
  *            releases leave the row alone, and their backups contain it.
- * Ownership: module.c owns the signer.
+ * Ownership: the signer is the module's state.
  * Errors:    a key that cannot be made or decrypted is a problem, and the server runs on.
  * Threads:   the server's loop.
  */
@@ -13,6 +13,7 @@
 #include "cmd/modules/workload/common/jwt_keys.h"
 #include "cmd/server/certs/key_row.h"
 
+struct api;
 struct jwt_signer;
 struct service_jwt;
 
@@ -20,9 +21,9 @@ struct service_jwt;
 
 extern const struct key_row jwt_keys_row;
 
-struct jwt_signer *jwt_signer_new(struct server_state *s, struct err *err) MUST_USE;
-void jwt_signer_free(struct jwt_signer *j);                     /* NULL is fine */
-struct jwt_signer *jwt_signer_of(const struct server_state *s); /* module.c */
+void *jwt_signer_new(struct api *api, struct err *err);
+void jwt_signer_free(void *state);
+struct jwt_signer *jwt_signer_of(const struct server_state *s);
 
 /* Valid until the end of the turn. */
 const struct jwt_keys *jwt_signer_keys(const struct jwt_signer *j);

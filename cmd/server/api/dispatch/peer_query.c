@@ -7,6 +7,7 @@
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/plain_callers.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json.h"
@@ -56,9 +57,9 @@ static void write_session(const struct session *x, unsigned topics, struct json_
 static void write_host(const struct api *api, struct str id, unsigned topics, struct json_writer *w)
 {
     const struct session *x = session_of(api->server, id);
-    const struct host_hooks *hooks = &api->server->host_hooks;
+    const void *agentless = map_get(&api->server->agentless, id);
 
-    if (!x && !agentless_is_connected(api->server, id))
+    if (!x && !agentless)
         return;
     json_object(w, NULL);
     json_str(w, "host", id);
@@ -70,7 +71,7 @@ static void write_host(const struct api *api, struct str id, unsigned topics, st
         if (x)
             session_json(x, w);
         else
-            hooks->describe(hooks->arg, id, w);
+            SERVER_MODULES_CALL(describe_agentless, agentless, w);
         json_end(w);
     }
     json_end(w);
@@ -217,7 +218,7 @@ static void take_host(struct peer_query *c, const struct peer_query_answer *from
                                   .is_server_stale = node_is_true(from->root, "stale"),
                                   .network = node_text(row, "network"),
                                   .version = node_text(row, "version"),
-                                  .is_envoy = node_is_true(row, "envoy"),
+                                  .is_agentless = node_is_true(row, "envoy"),
                                   .state = node_get(row, STR("state")),
                                   .subscriptions = node_get(row, STR("subscriptions"))};
     if (!str_int(node_text(row, "sinceMs"), 0, INT64_MAX, &h->since_ms))

@@ -4,6 +4,7 @@
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/elsewhere.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/module.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
@@ -20,20 +21,20 @@ const struct node *listening_host_state(const struct api *api, const struct map 
 {
     const struct peer_query_host *there = elsewhere ? map_get(elsewhere, host_id) : NULL;
     const struct session *x = session_of(api->server, host_id);
-    const struct host_hooks *hooks = &api->server->host_hooks;
+    const void *agentless = map_get(&api->server->agentless, host_id);
     struct node *state = NULL;
     struct err ignored; /* a state over the limit has no answer */
     struct buf text;
     struct json_writer w = json_writer(&text);
 
-    if (there || (!x && !agentless_is_connected(api->server, host_id)))
+    if (there || (!x && !agentless))
         return there ? there->state : NULL;
     buf_init(&text, LIMIT_APPLY_BYTES);
     json_object(&w, NULL);
     if (x)
         session_json(x, &w);
     else
-        hooks->describe(hooks->arg, host_id, &w);
+        SERVER_MODULES_CALL(describe_agentless, agentless, &w);
     json_end(&w);
     if (json_read(arena_str(a, buf_str(&text)), a, &state, &ignored))
         state = NULL;

@@ -1,8 +1,7 @@
 /* Turns a request into the options of weft allow, and its results into the response. */
-#include "cmd/server/api/routes/api_callers.h"
-
 #include "cmd/operation/allow.h"
 #include "cmd/server/api/dispatch/operation.h"
+#include "cmd/server/api/routes/routes.h"
 
 const char *const api_caller_query[] = {OPERATION_QUERY, "expectRevision", "confirm", NULL};
 

@@ -314,10 +314,11 @@ static struct node *find_effects(struct api_call *c, struct str host_id, struct 
 {
     const struct instance_choice choice = {host_id, service_name_read(service)};
     struct node *effects = node_new(&c->arena, NODE_MAP);
+    struct node *bypassed = node_new(&c->arena, NODE_LIST);
 
     node_set(effects, STR("lastOfRoute"), drain_effects_on_routes(c, &choice));
-    node_set(effects, STR("bypassed"), drain_effects_bypassed(c, &choice));
-    SERVER_MODULES_CALL(on_event, c->server, &(struct server_event){.type = SERVER_DRAIN_EXAMINED});
+    node_set(effects, STR("bypassed"), bypassed);
+    SERVER_MODULES_CALL(warn_of_drain, c, &choice, bypassed);
     return effects;
 }
 

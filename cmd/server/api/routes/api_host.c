@@ -18,7 +18,6 @@
 #include "cmd/server/session/session.h"
 #include "cmd/server/state/module.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/problems.h"
@@ -145,7 +144,7 @@ static void write_facts(struct api_call *c, struct json_writer *w, const struct 
 {
     const struct server_state *s = c->server;
     const struct session *x = session_of(s, h->id);
-    const bool agentless = agentless_is_connected(s, h->id);
+    const void *agentless = map_get(&s->agentless, h->id);
     const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
 
     api_write_stored_host(s, w, h);
@@ -164,7 +163,7 @@ static void write_facts(struct api_call *c, struct json_writer *w, const struct 
     json_flag(w, "awaited",
               h->state == REGISTRY_ACTIVE && !there && presence_is_awaited(s->presences, h->id));
     if (there)
-        write_server(c, h, peers_find(s->peers, there->server_id), !there->is_envoy, w);
+        write_server(c, h, peers_find(s->peers, there->server_id), !there->is_agentless, w);
     else if (x || agentless)
         write_server(c, h, peers_at(s->peers, 0), x != NULL, w);
     if (there)
@@ -172,7 +171,7 @@ static void write_facts(struct api_call *c, struct json_writer *w, const struct 
     else if (x)
         session_json(x, w);
     else if (agentless)
-        s->host_hooks.describe(s->host_hooks.arg, h->id, w);
+        SERVER_MODULES_CALL(describe_agentless, agentless, w);
     else
         json_time(w, "lastSeen",
                   loop_wall_ms(s->loop) - MAX(presence_away_ms(s->presences, h->id), 0));
@@ -190,20 +189,12 @@ static bool is_only_unhealthy(const struct node *host)
     return codes && codes->first;
 }
 
-static bool may_restart(const struct server_state *s, const struct registry_host *h)
-{
-    for (const struct server_module *const *m = server_modules; *m; m++) {
-        if ((*m)->may_restart && (*m)->may_restart(s, h))
-            return true;
-    }
-    return false;
-}
-
 /* The facts come from a session, an Envoy or another server, and have a common form only in the
  * response, so the verdict reads them back from there. */
 static void write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
 {
     const size_t start = w->out->n + w->needs_comma;
+    bool may_restart = false;
     struct node *host;
     struct arena a;
     struct err err;
@@ -212,7 +203,9 @@ static void write_host(struct api_call *c, struct json_writer *w, const struct r
     arena_init(&a);
     if (json_read(arena_printf(&a, "{%.*s}", STR_ARG(str_sub(buf_str(w->out), start, w->out->n))),
                   &a, &host, &err) == 0) {
-        if (is_only_unhealthy(host) && may_restart(c->server, h)) {
+        if (is_only_unhealthy(host))
+            SERVER_MODULES_ASK(may_restart, may_restart, c->server, h);
+        if (may_restart) {
             json_bool(w, "restarting", true);
             node_set(host, STR("restarting"), node_bool(&a, true));
         }
@@ -291,7 +284,7 @@ static size_t count_away(const struct server_state *s)
 }
 
 /* Agents return an ejection to a server that has lost it. An Envoy can only show the loss. */
-static bool has_only_envoys(const struct server_state *s)
+static bool has_only_agentless(const struct server_state *s)
 {
     const struct registry_host *h;
     bool has = false;
@@ -299,7 +292,7 @@ static bool has_only_envoys(const struct server_state *s)
     for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
         if (h->state == REGISTRY_ACTIVE && presence_has_agent(s->presences, h->id))
             return false;
-        has |= h->state == REGISTRY_ACTIVE && presence_has_envoy(s->presences, h->id);
+        has |= h->state == REGISTRY_ACTIVE && presence_is_agentless(s->presences, h->id);
     }
     return has;
 }
@@ -388,12 +381,6 @@ static int check_own_tls(const struct api_call *c, struct str id, const char *do
     return 0;
 }
 
-static void warn_of_proxies(struct api_call *c, struct str removed)
-{
-    if (c->server->host_hooks.warn)
-        c->server->host_hooks.warn(c, removed);
-}
-
 void api_eject_host(struct api_call *c)
 {
     const struct registry_host *h = lookup_host(c);
@@ -405,7 +392,7 @@ void api_eject_host(struct api_call *c)
 
     role_audit(c->server, c->r, "host.eject", &c->arena, &audit);
     if (eject(c, &audit, &id, &err) ||
-        (has_only_envoys(c->server) && hold_note_revocation(c->server, &err))) {
+        (has_only_agentless(c->server) && hold_note_revocation(c->server, &err))) {
         reply_not_removed(c, &err);
         return;
     }
@@ -420,7 +407,7 @@ void api_eject_host(struct api_call *c)
     json_uint(&c->writer, "away", count_away(c->server));
     api_write_unserved(c, STR_NONE, last);
     json_str_if(&c->writer, "warning", way);
-    warn_of_proxies(c, STR_NONE);
+    SERVER_MODULES_CALL(warn_of_host, c, STR_NONE);
     api_end(c, 200);
 }
 
@@ -493,7 +480,7 @@ void api_remove_host(struct api_call *c)
     json_bool(api_begin(c), "removed", true);
     api_write_unserved(c, STR_NONE, last);
     if (member.n > 0)
-        warn_of_proxies(c, member);
+        SERVER_MODULES_CALL(warn_of_host, c, member);
     api_end(c, 200);
 }
 
@@ -639,21 +626,21 @@ static bool are_named(const struct registry_grant *grants, size_t count)
 static int check_revoked(struct api_call *c, const struct registry_host *h,
                          const struct registry_grant *grants, size_t count, struct err *err)
 {
-    struct str who = STR_NONE;
+    const char *who = NULL;
 
     if (are_named(grants, count) || !ejections_may_lack_certificates(c->api->ejections, h))
         return 0;
     if (!registry_allow_list_is_whole(c->server->registry, h, grants, count))
-        who = STR("because of the number of its grants and names, every service");
-    else if (c->server->host_hooks.name_proxies)
-        who = c->server->host_hooks.name_proxies(c, &c->arena);
-    if (who.n == 0)
+        who = "because of the number of its grants and names, every service";
+    else
+        SERVER_MODULES_ASK(who, name_proxies, c);
+    if (!who)
         return 0;
     return err_set(err, ERR_CONFLICT,
                    "the grant is revoked, but the host may have taken names that the server has "
-                   "forgotten, and %.*s still accepts those. To refuse them: weft host eject %.*s. "
+                   "forgotten, and %s still accepts those. To refuse them: weft host eject %.*s. "
                    "That is not needed if the server was neither restored nor reset to a snapshot",
-                   STR_ARG(who), STR_ARG(h->name));
+                   who, STR_ARG(h->name));
 }
 
 /* The store may have lost the grant that was to be revoked. */
@@ -714,7 +701,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     api_write_host(c, api_begin(c), h);
     if (has_revoked) {
         api_write_unserved(c, id, last);
-        warn_of_proxies(c, STR_NONE);
+        SERVER_MODULES_CALL(warn_of_host, c, STR_NONE);
     }
     api_end(c, 200);
 }

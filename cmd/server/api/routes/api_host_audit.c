@@ -4,7 +4,6 @@
 #include "cmd/server/auth/activity.h"
 #include "mesh/base/printable.h"
 #include "mesh/base/text.h"
-#include "mesh/schema/service_name.h"
 #include "store/records/registry.h"
 
 /* Limit (Servers): Audit rows for the deploys of one host in an hour, and again for its drains.
@@ -13,28 +12,13 @@
 #define TEXT_BYTES   600u
 #define LATE_MS      60000 /* after which a row also says when it happened */
 
-struct record {
-    struct str id, service, user, result, detail, action;
-    int64_t ended_ms;
-};
-
-const struct request_member api_deploy_result_body[] = {
-    {"id", REQUEST_TEXT, offsetof(struct record, id), .is_required = true},
-    {"service", REQUEST_TEXT, offsetof(struct record, service), .is_required = true},
-    {"user", REQUEST_TEXT, offsetof(struct record, user), .is_required = true},
-    {"result", REQUEST_TEXT, offsetof(struct record, result), .is_required = true},
-    {"detail", REQUEST_TEXT, .offset = offsetof(struct record, detail)},
-    {"endedAtMs", REQUEST_COUNT, offsetof(struct record, ended_ms), .max = INT64_MAX},
-    {.name = NULL},
-};
-
 const struct request_member api_drain_record_body[] = {
-    {"id", REQUEST_TEXT, offsetof(struct record, id), .is_required = true},
-    {"service", REQUEST_TEXT, .offset = offsetof(struct record, service)},
-    {"user", REQUEST_TEXT, offsetof(struct record, user), .is_required = true},
-    {"action", REQUEST_TEXT, offsetof(struct record, action), .is_required = true},
-    {"reason", REQUEST_TEXT, .offset = offsetof(struct record, detail)},
-    {"endedAtMs", REQUEST_COUNT, offsetof(struct record, ended_ms), .max = INT64_MAX},
+    {"id", REQUEST_TEXT, offsetof(struct host_record, id), .is_required = true},
+    {"service", REQUEST_TEXT, .offset = offsetof(struct host_record, service)},
+    {"user", REQUEST_TEXT, offsetof(struct host_record, user), .is_required = true},
+    {"action", REQUEST_TEXT, offsetof(struct host_record, action), .is_required = true},
+    {"reason", REQUEST_TEXT, .offset = offsetof(struct host_record, detail)},
+    {"endedAtMs", REQUEST_COUNT, offsetof(struct host_record, ended_ms), .max = INT64_MAX},
     {.name = NULL},
 };
 
@@ -57,8 +41,7 @@ struct str api_join_message(struct str first, struct str second, struct arena *a
                         STR_ARG(second));
 }
 
-/* `verb` introduces the time of a row that has waited on its host. */
-static struct str message_of(const struct record *q, const char *verb, int64_t now_ms,
+static struct str message_of(const struct host_record *q, const char *verb, int64_t now_ms,
                              struct arena *a)
 {
     struct str message = printable(q->detail, a);
@@ -84,12 +67,14 @@ const struct registry_host *api_calling_member(struct api_call *c)
     return NULL;
 }
 
-static void add_row(struct api_call *c, const struct registry_host *h, const struct record *q,
-                    struct activity_event *event)
+void api_add_host_record(struct api_call *c, const struct registry_host *h,
+                         const struct host_record *q, const char *kind, const char *verb,
+                         struct activity_event *event)
 {
-    const char *kind = q->action.n ? "drain" : "deploy";
     struct arena *a = &c->arena;
 
+    event->row.message =
+        api_join_message(event->row.message, message_of(q, verb, event->row.now_ms, a), a);
     event->row.actor =
         arena_printf(a, "host %.*s: %.*s", STR_ARG(h->name), STR_ARG(printable(q->user, a)));
     event->kind =
@@ -105,39 +90,13 @@ static void add_row(struct api_call *c, const struct registry_host *h, const str
     api_end(c, 200);
 }
 
-void api_deploy_result(struct api_call *c)
-{
-    const struct registry_host *h = api_calling_member(c);
-    struct arena *a = &c->arena;
-    struct activity_event event = {0};
-    struct service_name name;
-    struct record q = {0};
-
-    if (!h)
-        return;
-    api_read_body(c, &q);
-    name = service_name_read(q.service);
-    if (!service_name_ok(&name) ||
-        !(str_has_word(STR("ok failed interrupted replaced"), q.result) ||
-          str_eq(q.result, STR("not run")))) {
-        reply_problem(c->r, 400, "Bad Request", "the service or the result is not valid");
-        return;
-    }
-    role_audit(c->server, c->r, "deploy", a, &event.row);
-    event.row.object = arena_printf(a, "%.*s/%.*s%s%.*s", STR_ARG(name.ns), STR_ARG(name.service),
-                                    name.instance.n ? "@" : "", STR_ARG(name.instance));
-    event.row.verdict = str_eq(q.result, STR("ok")) ? STR_NONE : q.result;
-    event.row.message = message_of(&q, "ended", event.row.now_ms, a);
-    add_row(c, h, &q, &event);
-}
-
 /* The row is like that of a drain by the server's API. */
 void api_drain_record(struct api_call *c)
 {
     const struct registry_host *h = api_calling_member(c);
     struct arena *a = &c->arena;
     struct activity_event event = {0};
-    struct record q = {0};
+    struct host_record q = {0};
 
     if (!h)
         return;
@@ -151,7 +110,6 @@ void api_drain_record(struct api_call *c)
     role_audit(c->server, c->r, str_eq(q.action, STR("undrain")) ? "host.undrain" : "host.drain", a,
                &event.row);
     event.row.object = arena_printf(a, "host %.*s (%.*s)", STR_ARG(h->name), STR_ARG(h->id));
-    event.row.message = api_join_message(printable(q.service, a),
-                                         message_of(&q, "was made", event.row.now_ms, a), a);
-    add_row(c, h, &q, &event);
+    event.row.message = printable(q.service, a);
+    api_add_host_record(c, h, &q, "drain", "was made", &event);
 }

@@ -76,7 +76,7 @@ void api_write_servers(const struct api_call *c, struct json_writer *w)
             json_cstr(w, "detail", why_silent(x));
         else
             json_uint(w, "sessions",
-                      x->is_self ? sessions_count(s) + agentless_count(s) : x->status.sessions);
+                      x->is_self ? sessions_count(s) + s->agentless.count : x->status.sessions);
         json_end(w);
     }
 }
@@ -217,7 +217,7 @@ static bool is_stranded(const struct api_call *c, const struct registry_host *h,
     if (!there && (x || agentless_is_connected(s, h->id)))
         at = peers_at(s->peers, 0)->id;
     return h->state == REGISTRY_ACTIVE && str_eq(at, leaving) &&
-           host_has_one_server(c->api, h, leaving, there ? !there->is_envoy : x != NULL);
+           host_has_one_server(c->api, h, leaving, there ? !there->is_agentless : x != NULL);
 }
 
 /* A host that joined before any server was listed knows the first one. */
@@ -235,7 +235,7 @@ static bool misses_self(const struct api_call *c, const struct registry_host *h)
 {
     const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
 
-    if (there ? !there->is_envoy
+    if (there ? !there->is_agentless
               : session_of(c->server, h->id) || agentless_is_connected(c->server, h->id))
         return false;
     return h->state == REGISTRY_ACTIVE && !joined_with_self(c->server->peers, h);

@@ -3,14 +3,11 @@
 #include "cmd/server/api/problems/server_problems.h"
 #include "cmd/server/api/routes/api_servers.h"
 #include "cmd/server/api/routes/routes.h"
-#include "cmd/server/hosts/ejections.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/state/module.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/upkeep/daily_backup.h"
-#include "mesh/base/limits.h"
-#include "mesh/base/text.h"
 #include "mesh/base/version.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json_writer.h"
@@ -52,7 +49,7 @@ static struct json_writer *begin_status(struct api_call *c)
     json_uint(w, "services", publish_catalog(s->publish)->service_count);
     json_uint(w, "objects", revision_head(s->revisions)->objects.count);
     json_uint(w, "connected",
-              sessions_count(s) + agentless_count(s) + peer_query_host_count(c->peer_query));
+              sessions_count(s) + s->agentless.count + peer_query_host_count(c->peer_query));
     json_time(w, "certificateNotAfter", creds_not_after_ms(s->creds));
     daily_backup_write_status(c->api->daily_backup, w);
     if (store_is_shared(s->store)) {

@@ -20,7 +20,6 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/metric_text.h"
 #include "mesh/catalog/catalog.h"
-#include "mesh/format/encoding.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -142,7 +141,7 @@ static void print(const struct api *api, struct buf *out)
         {"istiod_uptime_seconds", "", "gauge", "Time since the server started.",
          (loop_now_ms(s->loop) - s->stats.started_ms) / 1000},
         {"pilot_xds", "{version=\"" WEFT_VERSION "\"}", "gauge", "Connected agents and Envoys.",
-         (long long)sessions_count(s) + (long long)agentless_count(s)},
+         (long long)sessions_count(s) + (long long)s->agentless.count},
         {"pilot_xds_pushes", "{type=\"weft\"}", "counter", "Configurations that were sent.",
          (long long)s->stats.pushes},
         {"pilot_total_xds_rejects", "{type=\"weft\"}", "counter",

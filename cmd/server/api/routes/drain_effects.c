@@ -1,7 +1,6 @@
 #include "cmd/server/api/routes/drain_effects.h"
 
 #include "cmd/server/publish/publish.h"
-#include "cmd/server/state/module.h"
 #include "mesh/document/derivation.h"
 
 struct route_needs drain_effects_needs(struct api_call *c, const struct instance_choice *choice)
@@ -28,13 +27,5 @@ struct node *drain_effects_on_routes(struct api_call *c, const struct instance_c
                                                           "calls that %.*s sends there fail",
                                                           STR_ARG(n->name), STR_ARG(n->route))));
     }
-    return list;
-}
-
-struct node *drain_effects_bypassed(struct api_call *c, const struct instance_choice *choice)
-{
-    struct node *list = node_new(&c->arena, NODE_LIST);
-
-    SERVER_MODULES_CALL(warn_of_drain, c->server, choice, &c->arena, list);
     return list;
 }

@@ -1,5 +1,5 @@
-/* What only a server can say about taking instances out of use: the routes that need them, and the
- * callers that would go on calling them. Results are in the arena of the call. */
+/* What only a server can say about taking instances out of use: the routes that need them.
+ * Results are in the arena of the call. */
 #pragma once
 
 #include "cmd/server/api/call/api_call.h"
@@ -8,7 +8,5 @@
 /* Like route_needs_find(), but routes have the names of the documents that were applied. */
 struct route_needs drain_effects_needs(struct api_call *c, const struct instance_choice *choice);
 
-/* These two return a list of sentences. */
+/* Return a list of sentences. */
 struct node *drain_effects_on_routes(struct api_call *c, const struct instance_choice *choice);
-/* It has the callers that the modules know of now; see SERVER_DRAIN_EXAMINED. */
-struct node *drain_effects_bypassed(struct api_call *c, const struct instance_choice *choice);

@@ -4,6 +4,12 @@
 
 #include "cmd/server/api/call/api_call.h"
 
+/* api_callers.c */
+void api_allow_caller(struct api_call *c);
+void api_disallow_caller(struct api_call *c);
+extern const struct request_member api_allow_body[];
+extern const char *const api_caller_query[];
+
 /* api_tokens.c */
 void api_create_token(struct api_call *c);
 void api_list_tokens(struct api_call *c);
@@ -56,9 +62,18 @@ extern const struct request_member api_approve_body[], api_leave_body[], api_ren
 void api_get_host_page(struct api_call *c);
 
 /* api_host_audit.c */
-void api_deploy_result(struct api_call *c);
+struct activity_event;
+struct host_record {
+    struct str id, service, user, result, detail, action;
+    int64_t ended_ms;
+};
+/* Complete the audit row of what a host reports, add it, and respond. Each `kind` has its own
+ * limit. `verb` introduces the time of a row that has waited on its host. */
+void api_add_host_record(struct api_call *c, const struct registry_host *h,
+                         const struct host_record *q, const char *kind, const char *verb,
+                         struct activity_event *event);
 void api_drain_record(struct api_call *c);
-extern const struct request_member api_deploy_result_body[], api_drain_record_body[];
+extern const struct request_member api_drain_record_body[];
 /* Return the host that calls, or NULL after refusing the request. */
 const struct registry_host *api_calling_member(struct api_call *c);
 struct str api_join_message(struct str first, struct str second, struct arena *a); /* by a colon */

@@ -24,6 +24,14 @@ static void close_module(void *state)
     closed[closed[0] != '\0'] = *(const char *)state;
 }
 
+static unsigned events;
+
+static void count_event(struct server_state *s, const struct server_event *e)
+{
+    (void)s;
+    events += e->type == SERVER_HOST_EJECTED;
+}
+
 static void get_state(struct api_call *c)
 {
     json_cstr(api_begin(c), "state", server_module_state(c->server, server_modules[2]));
@@ -33,7 +41,8 @@ static void get_state(struct api_call *c)
 static const struct api_route routes[] = {
     {"GET", "/v1/example", ACCESS_VIEW, get_state, .summary = "Read the state"}, {0}};
 
-static const struct server_module first = {.open = open_first, .close = close_module};
+static const struct server_module first = {
+    .open = open_first, .close = close_module, .on_event = count_event};
 static const struct server_module without_hooks = {0};
 static const struct server_module second = {
     .open = open_second, .close = close_module, .routes = routes};
@@ -47,6 +56,18 @@ TEST(modules_open_in_order_and_close_in_reverse)
     server_open(&m);
     server_close(&m);
     CHECK_STR(str_from(closed), "ba");
+}
+
+TEST(a_module_with_a_state_gets_events_only_while_it_is_open)
+{
+    const struct server_event event = {SERVER_HOST_EJECTED, .host_id = STR("id")};
+    struct server_state s = {0};
+
+    server_modules_tell(&s, &event);
+    CHECK_INT(events, 0);
+    s.modules[0] = first_state;
+    server_modules_tell(&s, &event);
+    CHECK_INT(events, 1);
 }
 
 TEST(a_route_of_a_module_comes_before_those_of_documents)

@@ -281,7 +281,7 @@ static bool has_problem(struct mock *k, const char *text)
     struct problems p = {0};
     bool found;
 
-    acme_problems(acme_of_server(&k->m.state), &p);
+    acme_problems(&k->m.parts.api, NULL, &p);
     found = p.problems.count > 0 && text_has(p.problems.items[0], text);
     problems_done(&p);
     return found;

@@ -51,7 +51,7 @@ TEST(a_host_that_is_ejected_during_a_rotation_does_not_know_the_key_for_long)
     size_t at;
 
     state_open(&w, &s);
-    zones = gossip_zones_new(&s, &w.err);
+    zones = gossip_zones_new(&(struct api){.server = &s}, &w.err);
     CHECK(zones != NULL);
     OK(gossip_zones_enable(zones, STR(ZONE), &audit, &w.err));
     OK(gossip_zones_rotate(zones, STR(ZONE), &audit, &w.err));
@@ -86,13 +86,13 @@ static bool rotates_after_start(int64_t ago_ms)
     bool rotates;
 
     state_open(&w, &s);
-    zones = gossip_zones_new(&s, &w.err);
+    zones = gossip_zones_new(&(struct api){.server = &s}, &w.err);
     CHECK(zones != NULL);
     OK(gossip_zones_enable(zones, STR(ZONE), &audit, &w.err));
     /* it is killed before it has done anything about the ejection */
     gossip_zones_free(zones);
     OK(ledger_eject_again(w.store, &e, &audit, &w.err));
-    zones = gossip_zones_new(&s, &w.err);
+    zones = gossip_zones_new(&(struct api){.server = &s}, &w.err);
     CHECK(zones != NULL);
     pass(&s);
     rotates = is_rotating(&w);
@@ -120,7 +120,7 @@ TEST(a_new_writer_continues_the_rotation_and_repeats_it_for_an_ejection_that_it_
     size_t at;
 
     state_open(&w, &s);
-    zones = gossip_zones_new(&s, &w.err);
+    zones = gossip_zones_new(&(struct api){.server = &s}, &w.err);
     CHECK(zones != NULL);
     OK(gossip_zones_enable(zones, STR(ZONE), &audit, &w.err));
     OK(gossip_zones_rotate(zones, STR(ZONE), &audit, &w.err));

@@ -1150,7 +1150,7 @@ TEST(a_stored_rule_that_strangers_can_meet_admits_nobody)
     CHECK_INT(log_in(&s, person(&s, stranger), "").status, 403);
     CHECK_INT(log_in(&s, person(&s, "\"sub\":\"x\",\"repository_id\":\"7\""), "").status, 201);
     CHECK_INT(join(&s, person(&s, stranger)).status, 403);
-    providers_problems(&s.m.state, &problems);
+    providers_problems(&s.m.parts.api, NULL, &problems);
     CHECK_INT(problems.problems.count, 2);
     CHECK_STR(problems.problems.codes[0], "provider-rule-open");
     problems_done(&problems);
