@@ -1,19 +1,27 @@
 #include "proxy/auth/tokens.h"
 
 #include <math.h>
+#include <string.h>
 
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "pki/jwk.h"
 
-#define ASK_EVERY_MS 1000 /* for newer keys; the control thread has its own, lower rate */
+#define ASK_EVERY_MS   1000 /* for newer keys; the control thread has its own, lower rate */
+#define BUCKET_DIGESTS 8u
+#define BUCKETS        (TOKEN_DIGESTS_KEPT / BUCKET_DIGESTS)
+
+struct bucket {
+    uint8_t digests[BUCKET_DIGESTS][HASH_BYTES]; /* the newest first; zero if unused */
+};
 
 /* The keys of an issuer, and the tokens that they have verified. */
 struct issuer {
-    struct jwk_set *keys; /* NULL: the key set is invalid */
-    char *why_invalid;    /* owned, or NULL */
-    struct map verified;  /* text of the token -> struct verified_token * */
+    struct jwk_set *keys;   /* NULL: the key set is invalid. First, for tokens_test.c */
+    char *why_invalid;      /* owned, or NULL */
+    struct map verified;    /* text of the token -> struct verified_token * */
+    struct bucket *buckets; /* digests of those that have left `verified`; NULL: none has */
     int64_t next_ask_ms;
 };
 
@@ -39,6 +47,7 @@ static void issuer_free(struct issuer *i)
 {
     forget_all(&i->verified);
     map_done(&i->verified);
+    mem_free(i->buckets);
     jwk_set_free(i->keys);
     mem_free(i->why_invalid);
     mem_free(i);
@@ -61,6 +70,41 @@ static struct issuer *issuer_of(struct worker *w, const struct token_rule *rule)
     }
     map_put(w->slots[SLOT_TOKENS], rule->keys_id, i);
     return i;
+}
+
+/* ---- digests of verified tokens ---- */
+
+static struct bucket *bucket_of(const struct issuer *i, const uint8_t digest[HASH_BYTES])
+{
+    return &i->buckets[hash_short(digest) % BUCKETS];
+}
+
+static bool has_digest(const struct issuer *i, const uint8_t digest[HASH_BYTES])
+{
+    for (size_t k = 0; i->buckets && k < BUCKET_DIGESTS; k++) {
+        if (hash_eq(bucket_of(i, digest)->digests[k], digest))
+            return true;
+    }
+    return false;
+}
+
+/* Replaces the parsed tokens, which take some kilobytes each, with their digests. */
+static void keep_only_digests(struct issuer *i)
+{
+    const struct map_entry *e;
+
+    if (!i->buckets)
+        i->buckets = mem_array(BUCKETS, sizeof(*i->buckets));
+    for (size_t at = 0; (e = map_each(&i->verified, &at));) {
+        const struct verified_token *t = e->value;
+        struct bucket *b = bucket_of(i, t->digest);
+
+        if (has_digest(i, t->digest))
+            continue;
+        memmove(b->digests + 1, b->digests, sizeof(b->digests) - HASH_BYTES);
+        memcpy(b->digests[0], t->digest, HASH_BYTES);
+    }
+    forget_all(&i->verified);
 }
 
 /* ---- one token ---- */
@@ -135,6 +179,25 @@ static void ask_for_keys(struct worker *w, struct issuer *i, const struct token_
     token_unref(t);
 }
 
+static enum token_status verify_new(struct worker *w, struct issuer *i,
+                                    const struct token_rule *rule, struct str text,
+                                    struct verified_token **out)
+{
+    enum token_status status;
+
+    if (i->keys)
+        jwk_set_advance(i->keys, loop_now_ms(w->loop));
+    else if (i->why_invalid)
+        problem_raise_on(rule->issuer, PROBLEM_KEYS_UNUSABLE,
+                         "all tokens of %.*s are refused, because its key set cannot be used: "
+                         "%s; correct jwks in the RequestAuthentication",
+                         STR_ARG(rule->issuer), i->why_invalid);
+    status = token_verify(i->keys, text, out);
+    if (status != TOKEN_VALID)
+        ask_for_keys(w, i, rule, text);
+    return status;
+}
+
 enum token_status tokens_verify(void *worker, const struct token_rule *rule, struct str text,
                                 struct verified_token **out)
 {
@@ -151,22 +214,17 @@ enum token_status tokens_verify(void *worker, const struct token_rule *rule, str
     }
     t = map_get(&i->verified, text);
     if (!t) {
+        uint8_t digest[HASH_BYTES];
         enum token_status status;
 
-        if (i->keys)
-            jwk_set_advance(i->keys, loop_now_ms(w->loop));
-        else if (i->why_invalid)
-            problem_raise_on(rule->issuer, PROBLEM_KEYS_UNUSABLE,
-                             "all tokens of %.*s are refused, because its key set cannot be used: "
-                             "%s; correct jwks in the RequestAuthentication",
-                             STR_ARG(rule->issuer), i->why_invalid);
-        status = token_verify(i->keys, text, &t);
-        if (status != TOKEN_VALID) {
-            ask_for_keys(w, i, rule, text);
+        hash_sha256(text, digest);
+        t = has_digest(i, digest) ? token_decode(text) : NULL;
+        status = t ? TOKEN_VALID : verify_new(w, i, rule, text, &t);
+        if (status != TOKEN_VALID)
             return status;
-        }
+        memcpy(t->digest, digest, sizeof(digest));
         if (i->verified.count >= TOKENS_KEPT)
-            forget_all(&i->verified);
+            keep_only_digests(i);
         map_put(&i->verified, text, t);
     }
     t->refs++;

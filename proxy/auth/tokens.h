@@ -6,17 +6,20 @@
  *            for newer keys; the request does not wait for them.
  * Ownership: a token is refcounted by the requests that use it; the cache holds one reference.
  * Threads:   the worker's.
- * Limits:    TOKENS_KEPT for each key set; at the limit its cache is emptied.
+ * Limits:    for each key set, TOKENS_KEPT parsed tokens. Beyond that only digests are kept, up
+ *            to TOKEN_DIGESTS_KEPT, and such a token is parsed again but not verified.
  */
 #pragma once
 
+#include "mesh/base/hash.h"
 #include "pki/jwt.h"
 #include "proxy/worker/worker.h"
 
-/* Limit (Tokens): Verified tokens that a worker caches for a key set.
- * If exceeded: The cache is emptied. */
-#define TOKENS_KEPT 1024u
-#define TOKENS_KEY  "/keys/" /* prefix that tells a source of keys from a service key */
+/* Limit (Tokens): Verified tokens that a worker remembers for a key set, in 4 MiB.
+ * If exceeded: Older tokens are verified again. */
+#define TOKEN_DIGESTS_KEPT 131072u
+#define TOKENS_KEPT        1024u
+#define TOKENS_KEY         "/keys/" /* prefix that tells a source of keys from a service key */
 
 struct jwk_set;
 
@@ -26,6 +29,7 @@ struct verified_token {
     struct jwt jwt;
     struct str issuer, subject;
     double not_before_s, expires_s; /* infinite if the claim is absent */
+    uint8_t digest[HASH_BYTES];     /* SHA-256 of its text; only tokens_verify sets it */
 };
 
 /* In ascending order of how close the token came to being accepted. If several rules reject a
