@@ -88,6 +88,7 @@ static void index_table(struct route_table *t)
     for (size_t i = 0; i < t->vhost_count; i++) {
         struct vhost *v = t->vhosts[i];
 
+        route_index_build(v);
         for (size_t k = 0; k < v->domain_count; k++) {
             struct str domain = domain_key(v->domains[k]);
 

@@ -26,6 +26,7 @@
 #include "mesh/snapshot/peer_labels.h"
 #include "mesh/snapshot/policy.h"
 #include "mesh/snapshot/ring.h"
+#include "mesh/snapshot/route_index.h"
 #include "mesh/snapshot/site.h"
 #include "mesh/snapshot/telemetry.h"
 #include "mesh/snapshot/token_rule.h"
@@ -434,6 +435,7 @@ struct vhost {
     size_t route_count;
     struct str service;   /* namespace/fqdn to subscribe to when a route is ROUTE_PENDING */
     bool has_filters;     /* those of its routes are listed; snapshot_seal does it once */
+    struct route_index index;
 };
 
 /* Virtual hosts of one port; the index finds by Host: exact, then longest suffix, then "*". */

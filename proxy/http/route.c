@@ -24,6 +24,9 @@ struct matching {
     struct joined *joined;       /* each is made once, however many routes ask for it */
     const struct variant *paths; /* likewise, if `has_paths` */
     bool has_paths;
+    struct str path; /* without the query */
+    const struct route *routes;
+    enum match_result result; /* of the first route so far that does not give MATCH_NO */
 };
 
 static struct str join(struct matching *q, struct str name)
@@ -101,18 +104,22 @@ bool route_refuses(const struct route *r)
     return (f && f->abort_status / 100 == 4) || (r->action == ROUTE_DIRECT_RESPONSE && r->answer.status / 100 == 4);
 }
 
+static const struct variant *other_paths(struct matching *q)
+{
+    if (!q->has_paths && q->s)
+        q->paths = variants_of(q->s, &(struct attribute_ref){.id = ATTRIBUTE_REQUEST_URL_PATH}, q->path);
+    q->has_paths = true;
+    return q->paths;
+}
+
 static enum match_result match_path(const struct route *route, struct matching *q)
 {
     const struct route_match *m = &route->match;
-    const struct str path = http_path_only(q->h->path);
-    enum match_result r = match_string(&m->path, path, m->path_nocase);
+    enum match_result r = match_string(&m->path, q->path, m->path_nocase);
 
-    if (r != MATCH_NO || !q->s || !route_refuses(route))
+    if (r != MATCH_NO || !route_refuses(route))
         return r;
-    if (!q->has_paths)
-        q->paths = variants_of(q->s, &(struct attribute_ref){.id = ATTRIBUTE_REQUEST_URL_PATH}, path);
-    q->has_paths = true;
-    for (const struct variant *v = q->paths; v && r == MATCH_NO; v = v->next)
+    for (const struct variant *v = other_paths(q); v && r == MATCH_NO; v = v->next)
         r = match_string(&m->path, v->text, m->path_nocase);
     return r;
 }
@@ -156,18 +163,27 @@ static enum match_result match_route(const struct route *route, struct matching 
     return r;
 }
 
+static bool ends_search(void *matching, size_t position)
+{
+    struct matching *q = matching;
+    const enum match_result r = match_route(&q->routes[position], q);
+
+    if (r != MATCH_NO)
+        q->result = r;
+    return r != MATCH_NO;
+}
+
 enum match_result route_find(const struct vhost *v, const struct http_head *h,
                              const struct stream_info *s, const struct route **out)
 {
-    enum match_result r = MATCH_NO;
-    struct matching q = {.h = h, .s = s};
+    struct matching q = {.h = h, .s = s, .path = http_path_only(h->path), .routes = v->routes, .result = MATCH_NO};
+    size_t first = text_index_find(v->index.paths, q.path, v->route_count, ends_search, &q);
 
-    for (size_t i = 0; i < v->route_count && r == MATCH_NO; i++) {
-        r = match_route(&v->routes[i], &q);
-        if (r == MATCH_YES)
-            *out = &v->routes[i];
-    }
-    return r;
+    for (const struct variant *p = v->index.first_refusal < first ? other_paths(&q) : NULL; p; p = p->next)
+        first = text_index_find(v->index.paths, p->text, first, ends_search, &q);
+    if (q.result == MATCH_YES)
+        *out = &v->routes[first];
+    return q.result;
 }
 
 static bool has_rules(const struct vhost *v)

@@ -18,6 +18,7 @@ static const struct {
     {"cluster", "part"},
     {"vhost", "part"},
     {"vhost", "has_filters"}, /* says that it is sealed */
+    {"vhost", "index"},       /* made of the routes */
     {"listener", "part"},
     {"listener", "filters"}, /* made of `limits`, `tokens`, `policies` and `extensions` */
     {"listener", "common"},  /* holds what `tokens` and `policies` point to */

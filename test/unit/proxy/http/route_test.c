@@ -29,9 +29,11 @@ static void check_route(struct world *w, const char *want)
 {
     const struct route *r = NULL;
 
+    route_index_build(&w->v);
     CHECK_INT(route_find(&w->v, &w->h, NULL, &r), want ? MATCH_YES : MATCH_NO);
     if (want)
         CHECK_STR(r->name, want);
+    arena_done(&w->v.part.arena);
     arena_done(&w->a);
 }
 
@@ -46,6 +48,92 @@ TEST(the_first_route_that_matches_wins_and_the_query_is_not_part_of_the_path)
     world_init(&w, "GET", "/a/b");
     w.routes[0].match.path = (struct match_string){.kind = MATCH_PREFIX, .text = STR("/a")};
     check_route(&w, "zero");
+}
+
+static size_t draw(uint64_t *seed, size_t below)
+{
+    *seed = *seed * 6364136223846793005u + 1442695040888963407u;
+    return (size_t)(*seed >> 33) % below;
+}
+
+/* Of few parts, so that paths often begin alike. Some are longer than a key of the index. */
+static struct str draw_path(uint64_t *seed, struct arena *a, bool is_long)
+{
+    static const char *const parts[] = {"/", "/a", "/A", "/b", "a", "D", ";x", "%61", "/\xc3\xa4"};
+    struct str path = arena_printf(a, "/%.*d", is_long ? (int)TEXT_KEY_MAX - 4 : 0, 0);
+
+    for (size_t n = draw(seed, 4); n > 0; n--)
+        path = arena_printf(a, "%s%s", path.p, parts[draw(seed, COUNT(parts))]);
+    return path;
+}
+
+static void draw_route(uint64_t *seed, struct arena *a, bool is_long, struct route *r)
+{
+    struct match_string *path = &r->match.path;
+    const size_t kind = draw(seed, 40);
+    struct err err;
+
+    path->kind = kind == 0 ? MATCH_ANY : kind < 4 ? MATCH_REGEX : kind < 12 ? MATCH_PREFIX : MATCH_EXACT;
+    path->text = draw_path(seed, a, is_long);
+    if (path->kind == MATCH_REGEX && draw(seed, 8) > 0) /* otherwise it gives MATCH_FAILED */
+        path->regex = regex_new(path->text, &err);
+    r->match.path_nocase = draw(seed, 4) == 0;
+    if (draw(seed, 2))
+        r->match.method = (struct match_string){.kind = MATCH_EXACT, .text = STR("POST")};
+    if (draw(seed, 4) == 0) {
+        r->action = ROUTE_DIRECT_RESPONSE;
+        r->answer.status = draw(seed, 3) ? 403 : 200;
+    }
+}
+
+/* The same routes, all under the key for any path. */
+static struct vhost without_index(const struct vhost *v, struct arena *a)
+{
+    struct vhost all = {.routes = v->routes, .route_count = v->route_count};
+    struct text_index_builder b = {0};
+
+    for (size_t i = 0; i < v->route_count; i++)
+        text_index_add(&b, &(struct text_key){0}, i);
+    all.index = (struct route_index){text_index_build(&b, a), v->route_count};
+    return all;
+}
+
+TEST(the_index_finds_the_route_that_trying_all_in_order_finds)
+{
+    size_t results[MATCH_FAILED + 1] = {0};
+
+    for (uint64_t round = 0; round < 300; round++) {
+        const bool is_long = round % 10 == 0;
+        uint64_t seed = round;
+        struct vhost all;
+        struct world w;
+
+        world_init(&w, "GET", "/");
+        w.v.route_count = draw(&seed, 60);
+        w.v.routes = ARENA_ARRAY(&w.a, w.v.route_count, struct route);
+        for (size_t i = 0; i < w.v.route_count; i++)
+            draw_route(&seed, &w.a, is_long, &w.v.routes[i]);
+        route_index_build(&w.v);
+        all = without_index(&w.v, &w.a);
+        for (size_t i = 0; i < 100; i++) {
+            struct stream stream = {0}; /* without one, a path has no variants */
+            const struct stream_info s = {.arena = &w.a, .stream = &stream};
+            const struct route *got = NULL, *want = NULL;
+            enum match_result result;
+
+            w.h.path = draw_path(&seed, &w.a, is_long);
+            w.h.method = draw(&seed, 2) ? STR("GET") : STR("POST");
+            result = route_find(&all, &w.h, &s, &want);
+            if (route_find(&w.v, &w.h, &s, &got) != result || got != want)
+                fail_msg("seed %d: the index finds another route for %s", (int)round, w.h.path.p);
+            results[result]++;
+        }
+        for (size_t i = 0; i < w.v.route_count; i++)
+            regex_free(w.v.routes[i].match.path.regex);
+        arena_done(&w.v.part.arena);
+        arena_done(&w.a);
+    }
+    CHECK(results[MATCH_NO] > 100 && results[MATCH_YES] > 100 && results[MATCH_FAILED] > 100);
 }
 
 TEST(connect_goes_where_it_is_named_and_nowhere_else)
