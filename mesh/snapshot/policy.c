@@ -1,11 +1,20 @@
 #include "mesh/snapshot/policy.h"
 
-#include <stdlib.h>
 #include <string.h>
 
-#include "mesh/base/xxh64.h"
+#include "mesh/base/array.h"
+#include "mesh/base/bounded.h"
+#include "mesh/base/map.h"
 
 /* ---- patterns ---- */
+
+/* The position of the first `end` from `from` on, or else the length of the text. */
+static size_t bytes_before(struct str text, size_t from, char end)
+{
+    while (from < text.n && text.p[from] != end)
+        from++;
+    return from;
+}
 
 /* {*} is one segment, {**} all that is left but for the text behind it. */
 static bool has_template(struct str form, struct str value, bool ignores_case)
@@ -13,24 +22,24 @@ static bool has_template(struct str form, struct str value, bool ignores_case)
     bool (*is_equal)(struct str, struct str) = ignores_case ? str_eq_nocase : str_eq;
 
     while (form.n > 0) {
+        size_t n;
+
         if (str_starts(form, STR("{**}"))) {
             form = str_sub(form, 4, form.n);
             return value.n >= form.n && is_equal(str_sub(value, value.n - form.n, form.n), form);
         }
         if (str_starts(form, STR("{*}"))) {
-            const char *end = value.n ? memchr(value.p, '/', value.n) : NULL;
-            size_t n = end ? (size_t)(end - value.p) : value.n;
-
+            n = bytes_before(value, 0, '/');
             if (n == 0)
                 return false;
-            value = str_sub(value, n, value.n);
             form = str_sub(form, 3, form.n);
-            continue;
+        } else {
+            n = bytes_before(form, 1, '{');
+            if (!is_equal(str_sub(value, 0, n), str_sub(form, 0, n)))
+                return false;
+            form = str_sub(form, n, form.n);
         }
-        if (value.n == 0 || !is_equal(str_sub(value, 0, 1), str_sub(form, 0, 1)))
-            return false;
-        value = str_sub(value, 1, value.n);
-        form = str_sub(form, 1, form.n);
+        value = str_sub(value, n, value.n);
     }
     return value.n == 0;
 }
@@ -79,62 +88,94 @@ bool pattern_has(const struct pattern *p, struct str value, bool ignores_case)
     return ignores_case ? str_eq_nocase(part, p->text) : str_eq(part, p->text);
 }
 
-/* ---- what is filed under what ---- */
+/* ---- keys ---- */
 
-/* The longest string that is indexed in lower case. */
-#define LOWER_MAX 256u
-
-static uint64_t hash_part(const struct policy_probe *p, const void *bytes, size_t n)
+/* An IP address is its family and a symbol for each bit, so that a block is a prefix. */
+struct str policy_address_text(enum attribute_value_kind kind, const struct addr *a,
+                               char text[POLICY_ADDRESS_TEXT_MAX])
 {
-    uint64_t seed = (uint64_t)p->attribute.id << 32 | (uint64_t)p->kind << 24 | p->length;
+    const size_t bits = a->family == 4 ? 32 : 128;
 
-    return xxh64((struct str){bytes, n}, xxh64(p->attribute.name, seed));
+    if (kind == VALUE_PORT) {
+        memcpy(text, &a->port, sizeof(a->port));
+        return (struct str){text, sizeof(a->port)};
+    }
+    text[0] = (char)a->family;
+    for (size_t i = 0; i < bits; i++)
+        text[1 + i] = (char)(a->ip[i / 8] >> (7 - i % 8) & 1);
+    return (struct str){text, 1 + bits};
 }
 
-static struct str lower(struct str s, char *text)
+static void add_template(struct text_key *key, struct str form)
 {
-    for (size_t i = 0; i < s.n; i++)
-        text[i] = s.p[i] >= 'A' && s.p[i] <= 'Z' ? (char)(s.p[i] | 0x20) : s.p[i];
-    return (struct str){text, s.n};
+    while (form.n > 0) {
+        size_t n = 3;
+
+        if (str_starts(form, STR("{**}"))) {
+            text_key_add_suffix(key, str_sub(form, 4, form.n));
+            return;
+        }
+        if (str_starts(form, STR("{*}"))) {
+            text_key_add_segment(key);
+        } else {
+            n = bytes_before(form, 1, '{');
+            text_key_add(key, str_sub(form, 0, n));
+        }
+        form = str_sub(form, n, form.n);
+    }
+    text_key_add_end(key);
 }
 
-bool policy_probe_text(const struct policy_probe *p, struct str value, uint64_t *hash)
+static void add_glob(struct text_key *key, struct str form)
 {
-    char text[LOWER_MAX];
+    struct str part;
 
-    if (p->kind != PATTERN_EXACT) {
-        if (value.n < p->length)
-            return false;
-        value = p->kind == PATTERN_PREFIX ? str_sub(value, 0, p->length)
-                                          : str_sub(value, value.n - p->length, p->length);
+    if (!str_cut(&form, '*', &part)) {
+        text_key_add(key, form);
+        return;
     }
-    if (p->ignores_case) {
-        if (value.n > sizeof(text))
-            return false; /* no pattern is as long: see probe_of */
-        value = lower(value, text);
-    }
-    *hash = hash_part(p, value.p, value.n);
-    return true;
+    text_key_add(key, part);
+    while (str_cut(&form, '*', &part))
+        continue;
+    text_key_add_suffix(key, form);
 }
 
-bool policy_probe_addr(const struct policy_probe *p, const struct addr *value, uint64_t *hash)
+/* The key is empty if the pattern says nothing about the beginning and the end of a value. */
+static struct text_key key_of(const struct pattern *p)
 {
-    struct {
-        uint8_t family, ip[16];
-    } key = {.family = value->family};
-    size_t bytes = p->length / 8, rest = p->length % 8;
+    char text[POLICY_ADDRESS_TEXT_MAX];
+    struct text_key key = {0};
 
-    if (p->kind == PATTERN_PORT) {
-        *hash = hash_part(p, &value->port, sizeof(value->port));
-        return true;
+    switch (p->kind) {
+    case PATTERN_PRESENT:
+    case PATTERN_KINDS:
+        break;
+    case PATTERN_EXACT:
+        text_key_add(&key, p->text);
+        if (p->text.n > 0)
+            text_key_add_end(&key);
+        break;
+    case PATTERN_PREFIX:
+        text_key_add(&key, p->text);
+        break;
+    case PATTERN_SUFFIX:
+        text_key_add_suffix(&key, p->text);
+        break;
+    case PATTERN_GLOB:
+        add_glob(&key, p->text);
+        break;
+    case PATTERN_TEMPLATE:
+        add_template(&key, p->text);
+        break;
+    case PATTERN_SUBNET:
+        text_key_add(&key, str_sub(policy_address_text(VALUE_IP, &p->subnet.base, text), 0,
+                                   1u + p->subnet.bits));
+        break;
+    case PATTERN_PORT:
+        text_key_add(&key, policy_address_text(VALUE_PORT, &(struct addr){.port = p->port}, text));
+        break;
     }
-    if (p->length > (value->family == 4 ? 32u : 128u))
-        return false;
-    memcpy(key.ip, value->ip, bytes);
-    if (rest)
-        key.ip[bytes] = (uint8_t)(value->ip[bytes] & (0xff << (8 - rest)));
-    *hash = hash_part(p, &key, sizeof(key));
-    return true;
+    return key;
 }
 
 /* ---- by which condition a rule is filed ---- */
@@ -149,53 +190,12 @@ static const enum attribute keys[] = {
     ATTRIBUTE_DOWNSTREAM_LOCAL_PORT, ATTRIBUTE_REQUEST_METHOD,
 };
 
-/* The part of a value that a pattern fixes. False: none. */
-static bool probe_of(const struct condition *c, const struct pattern *p, struct policy_probe *out,
-                     struct str *text)
-{
-    const char *star;
-
-    /* A path that refuses matches in any case, so the index must find it in any case. */
-    *out = (struct policy_probe){.attribute = c->attribute,
-                                 .ignores_case = c->ignores_case ||
-                                                 c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH,
-                                 .kind = p->kind};
-    *text = p->text;
-    switch (p->kind) {
-    case PATTERN_PRESENT:
-    case PATTERN_KINDS:
-        return false;
-    case PATTERN_EXACT:
-        break;
-    case PATTERN_PREFIX:
-    case PATTERN_SUFFIX:
-        out->length = text->n;
-        break;
-    case PATTERN_GLOB:
-    case PATTERN_TEMPLATE: /* what is before the first operator */
-        star = text->n ? memchr(text->p, p->kind == PATTERN_GLOB ? '*' : '{', text->n) : NULL;
-        out->kind = star ? PATTERN_PREFIX : PATTERN_EXACT;
-        if (star)
-            text->n = out->length = (size_t)(star - text->p);
-        break;
-    case PATTERN_SUBNET:
-        out->length = p->subnet.bits;
-        return true;
-    case PATTERN_PORT:
-        return true;
-    }
-    return text->n > 0 && text->n <= LOWER_MAX;
-}
-
 static bool is_of(const struct condition *c, enum attribute key)
 {
-    struct policy_probe probe;
-    struct str text;
-
     if (c->attribute.id != key || c->one_of_count == 0)
         return false;
     for (size_t i = 0; i < c->one_of_count; i++) {
-        if (!probe_of(c, &c->one_of[i], &probe, &text))
+        if (key_of(&c->one_of[i]).count == 0)
             return false;
     }
     return true;
@@ -222,83 +222,64 @@ static bool is_indexed_by(const struct clause_group *g, enum attribute key)
 
 /* ---- the index ---- */
 
-struct filing {
-    struct policy_index *index;
-    struct arena *a;
-    size_t probe_cap, entry_cap;
+struct attribute_filing {
+    struct attribute_ref attribute;
+    struct text_index_builder values;
 };
 
-static void *more(struct arena *a, void *array, size_t count, size_t *cap, size_t size)
+struct filing {
+    struct arena scratch;
+    struct map attributes; /* number and name -> struct attribute_filing * */
+    struct policy_entry *entries;
+    size_t entry_count, entry_cap;
+};
+
+static struct text_index_builder *values_of(struct filing *f, const struct attribute_ref *a)
 {
-    void *wider;
+    const struct str name = arena_printf(&f->scratch, "%d %.*s", (int)a->id, STR_ARG(a->name));
+    struct attribute_filing *found = map_get(&f->attributes, name);
 
-    if (count < *cap)
-        return array;
-    *cap = *cap ? *cap * 2 : 8;
-    wider = arena_array(a, *cap, size);
-    if (count)
-        memcpy(wider, array, count * size);
-    return wider;
-}
-
-static bool is_same_probe(const struct policy_probe *a, const struct policy_probe *b)
-{
-    return a->attribute.id == b->attribute.id && str_eq(a->attribute.name, b->attribute.name) &&
-           a->kind == b->kind && a->length == b->length && a->ignores_case == b->ignores_case;
-}
-
-static void add_probe(struct filing *f, const struct policy_probe *p)
-{
-    struct policy_index *x = f->index;
-
-    for (size_t i = 0; i < x->probe_count; i++) {
-        if (is_same_probe(&x->probes[i], p))
-            return;
+    if (!found) {
+        found = ARENA_NEW(&f->scratch, struct attribute_filing);
+        found->attribute = *a;
+        map_put(&f->attributes, name, found);
     }
-    x->probes = more(f->a, x->probes, x->probe_count, &f->probe_cap, sizeof(*x->probes));
-    x->probes[x->probe_count++] = *p;
+    return &found->values;
 }
 
-static void file_pattern(struct filing *f, const struct condition *c, const struct pattern *p,
-                         uint32_t rule)
+static void file_condition(struct filing *f, const struct condition *c, struct policy_entry at)
 {
-    struct policy_index *x = f->index;
-    struct policy_entry e = {.rule = rule};
-    struct policy_probe probe;
-    struct addr port = {.port = p->port};
-    struct str text;
+    struct text_index_builder *values = values_of(f, &c->attribute);
 
-    if (!probe_of(c, p, &probe, &text))
-        return; /* is_of has seen to it that there is none */
-    if (p->kind == PATTERN_SUBNET)
-        /* it is as long as its bits say */
-        (void)policy_probe_addr(&probe, &p->subnet.base, &e.hash);
-    else if (p->kind == PATTERN_PORT)
-        (void)policy_probe_addr(&probe, &port, &e.hash);
-    else
-        (void)policy_probe_text(&probe, text, &e.hash);
-    add_probe(f, &probe);
-    x->entries = more(f->a, x->entries, x->entry_count, &f->entry_cap, sizeof(*x->entries));
-    x->entries[x->entry_count++] = e;
+    for (at.pattern = 0; at.pattern < c->one_of_count; at.pattern++) {
+        const struct text_key key = key_of(&c->one_of[at.pattern]);
+
+        text_index_add(values, &key, f->entry_count);
+        ARRAY_PUSH(f->entries, f->entry_count, f->entry_cap, at);
+    }
 }
 
 static void file_group(struct filing *f, const struct clause_group *g, enum attribute key,
-                       uint32_t rule)
+                       struct policy_entry at)
 {
-    for (size_t i = 0; i < g->count; i++) {
-        const struct condition *c = find_condition(&g->clauses[i], key);
+    for (at.clause = 0; at.clause < g->count; at.clause++) {
+        const struct clause *clause = &g->clauses[at.clause];
+        const struct condition *c = find_condition(clause, key);
 
-        for (size_t k = 0; c && k < c->one_of_count; k++)
-            file_pattern(f, c, &c->one_of[k], rule);
+        if (!c)
+            continue; /* is_indexed_by has found one */
+        at.condition = (uint32_t)(c - clause->conditions);
+        file_condition(f, c, at);
     }
 }
 
 static bool file_rule(struct filing *f, const struct authorization_rule *r, uint32_t rule)
 {
     for (size_t k = 0; k < COUNT(keys); k++) {
-        for (size_t i = 0; i < r->group_count; i++) {
+        for (uint32_t i = 0; i < r->group_count; i++) {
             if (is_indexed_by(&r->groups[i], keys[k])) {
-                file_group(f, &r->groups[i], keys[k], rule);
+                file_group(f, &r->groups[i], keys[k],
+                           (struct policy_entry){.rule = rule, .group = i});
                 return true;
             }
         }
@@ -306,38 +287,30 @@ static bool file_rule(struct filing *f, const struct authorization_rule *r, uint
     return false;
 }
 
-static int by_hash(const void *a, const void *b)
-{
-    const struct policy_entry *x = a, *y = b;
-
-    if (x->hash != y->hash)
-        return x->hash < y->hash ? -1 : 1;
-    return x->rule < y->rule ? -1 : x->rule > y->rule;
-}
-
-static int by_attribute(const void *a, const void *b)
-{
-    const struct policy_probe *x = a, *y = b;
-
-    if (x->attribute.id != y->attribute.id)
-        return x->attribute.id < y->attribute.id ? -1 : 1;
-    return str_cmp(x->attribute.name, y->attribute.name);
-}
-
 void policy_set_index(struct policy_set *set, struct arena *a)
 {
-    struct filing f = {.index = &set->index, .a = a};
     struct policy_index *x = &set->index;
+    const struct map_entry *e;
+    struct filing f = {0};
 
     if (x->others)
         return;
     *x = (struct policy_index){.others = ARENA_ARRAY(a, set->rule_count + 1, uint32_t)};
     for (size_t i = 0; i < set->rule_count; i++) {
         if (!file_rule(&f, &set->rules[i], (uint32_t)i))
-            x->others[x->other_count++] = (uint32_t)i;
+            NEXT_SLOT(x->others, x->other_count, set->rule_count) = (uint32_t)i;
     }
-    if (x->entry_count)
-        qsort(x->entries, x->entry_count, sizeof(*x->entries), by_hash);
-    if (x->probe_count)
-        qsort(x->probes, x->probe_count, sizeof(*x->probes), by_attribute);
+    x->attributes = ARENA_ARRAY(a, f.attributes.count, struct attribute_index);
+    for (size_t i = 0; (e = map_each(&f.attributes, &i));) {
+        struct attribute_filing *filed = e->value;
+
+        NEXT_SLOT(x->attributes, x->attribute_count, f.attributes.count) =
+            (struct attribute_index){filed->attribute, text_index_build(&filed->values, a)};
+    }
+    if (f.entries)
+        x->entries = arena_copy(a, f.entries, f.entry_count * sizeof(*f.entries));
+    x->entry_count = f.entry_count;
+    mem_free(f.entries);
+    map_done(&f.attributes);
+    arena_done(&f.scratch);
 }

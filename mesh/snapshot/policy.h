@@ -3,7 +3,7 @@
  * A rule matches if each of its groups has a clause whose conditions all hold. A rule that needs
  * one of a few values of an attribute is indexed under these values. Only the rules under a
  * request's values, and those that cannot be indexed, are evaluated, so the cost does not grow with
- * the number of rules.
+ * the number of rules. The result is the first rule that matches, as without the index.
  *
  * Flow:      mesh/compile/authorization.c makes the sets and snapshot_seal() their indexes;
  *            proxy/auth/authorize.c evaluates them.
@@ -14,6 +14,7 @@
 
 #include "mesh/base/addr.h"
 #include "mesh/base/arena.h"
+#include "mesh/base/text_index.h"
 #include "mesh/expr/attribute.h"
 
 #define TOKEN_PRINCIPAL_SEPARATOR                                                                  \
@@ -67,23 +68,20 @@ struct authorization_rule {
 
 enum policy_action { POLICY_AUDIT, POLICY_DENY, POLICY_ALLOW, POLICY_CUSTOM, POLICY_ACTIONS };
 
-/* The attribute, and the part of it, by which rules are indexed. */
-struct policy_probe {
-    struct attribute_ref attribute;
-    bool ignores_case;
-    enum pattern_kind kind; /* EXACT, PREFIX, SUFFIX, SUBNET or PORT */
-    size_t length;          /* of a prefix or suffix; bits of a subnet */
+/* The position of a value of `one_of` under which a rule is indexed. */
+struct policy_entry {
+    uint32_t rule, group, clause, condition, pattern;
 };
 
-struct policy_entry {
-    uint64_t hash; /* of the probe and the value; another value may have the same */
-    uint32_t rule;
+struct attribute_index {
+    struct attribute_ref attribute;
+    const struct text_index *values; /* its items are positions in `entries` */
 };
 
 struct policy_index {
-    struct policy_probe *probes; /* those of one attribute stand together */
-    size_t probe_count;
-    struct policy_entry *entries; /* by hash */
+    struct attribute_index *attributes;
+    size_t attribute_count;
+    struct policy_entry *entries; /* in the order of the rules */
     size_t entry_count;
     uint32_t *others; /* rules that are not indexed */
     size_t other_count;
@@ -104,9 +102,11 @@ struct policy_set {
 /* A set that has an index already, as one that listeners share, is left alone. */
 void policy_set_index(struct policy_set *set, struct arena *a);
 
-/* Compute the index key of a value. Returns false if the value has no such part. */
-bool policy_probe_text(const struct policy_probe *p, struct str value, uint64_t *hash);
-bool policy_probe_addr(const struct policy_probe *p, const struct addr *value, uint64_t *hash);
+#define POLICY_ADDRESS_TEXT_MAX 129u
+
+/* The text under which the index has the IP address or the port of `a`. */
+struct str policy_address_text(enum attribute_value_kind kind, const struct addr *a,
+                               char text[POLICY_ADDRESS_TEXT_MAX]);
 
 /* Does a text have the form of the pattern, which is none of SUBNET and PORT? */
 bool pattern_has(const struct pattern *p, struct str value, bool ignores_case);

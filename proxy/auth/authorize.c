@@ -7,6 +7,7 @@
 
 /* The evaluation of one set. */
 struct question {
+    const struct policy_set *set;
     const struct stream_info *s;
     bool is_allow;
     bool is_tunnel; /* CONNECT to an application: any method and path may follow */
@@ -187,78 +188,75 @@ static bool applies(const struct authorization_rule *r, const struct question *q
 
 /* ---- all rules ---- */
 
-static const struct authorization_rule *find_filed(const struct policy_set *set,
-                                                   const struct question *q, uint64_t hash)
+/* More values never make a condition false, so the one that the index has found is tried first. */
+static bool holds_by(const struct condition *c, size_t pattern, const struct question *q)
 {
-    const struct policy_index *x = &set->index;
-    size_t from = 0, to = x->entry_count;
+    struct condition single = *c;
 
-    while (from < to) {
-        size_t middle = from + (to - from) / 2;
-
-        if (x->entries[middle].hash < hash)
-            from = middle + 1;
-        else
-            to = middle;
-    }
-    for (; from < x->entry_count && x->entries[from].hash == hash; from++) {
-        if (applies(&set->rules[x->entries[from].rule], q))
-            return &set->rules[x->entries[from].rule];
-    }
-    return NULL;
+    single.one_of += pattern;
+    single.one_of_count = 1;
+    return holds(&single, q) || (c->one_of_count > 1 && holds(c, q));
 }
 
-static const struct authorization_rule *
-find_by(const struct policy_set *set, const struct question *q, const struct policy_probe *p,
-        const struct attribute_value *v, const struct variant *others)
+/* Does a rule apply by the clause of this entry? The group's other clauses have their own. */
+static bool entry_applies(void *question, size_t position)
 {
-    enum attribute_value_kind kind = attribute_kind(p->attribute.id);
-    const struct authorization_rule *r = NULL;
-    uint64_t hash;
+    const struct question *q = question;
+    const struct policy_entry *e = &q->set->index.entries[position];
+    const struct authorization_rule *r = &q->set->rules[e->rule];
+    const struct clause *c = &r->groups[e->group].clauses[e->clause];
 
-    if (!v->is_there && !others)
-        return NULL;
-    if (kind == VALUE_IP || kind == VALUE_PORT)
-        return policy_probe_addr(p, v->address, &hash) ? find_filed(set, q, hash) : NULL;
-    if (v->is_there && policy_probe_text(p, v->text, &hash))
-        r = find_filed(set, q, hash);
-    for (; !r && others; others = others->next) {
-        if (policy_probe_text(p, others->text, &hash))
-            r = find_filed(set, q, hash);
+    for (size_t i = 0; i < c->count; i++) {
+        if (i != e->condition && !holds(&c->conditions[i], q))
+            return false;
     }
-    return r;
+    for (size_t i = 0; i < r->group_count; i++) {
+        if (i != e->group && !group_holds(&r->groups[i], q))
+            return false;
+    }
+    return holds_by(&c->conditions[e->condition], e->pattern, q);
+}
+
+/* The first entry below `limit` by which a rule applies, or `limit`. */
+static size_t find_entry(const struct attribute_index *x, struct question *q, size_t limit)
+{
+    const enum attribute_value_kind kind = attribute_kind(x->attribute.id);
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX], address[POLICY_ADDRESS_TEXT_MAX];
+    const struct attribute_value v = attribute_get(q->s, &x->attribute, scratch);
+    const struct variant *other = q->is_allow ? NULL : other_variants(q, &x->attribute, &v);
+
+    if (v.is_there) {
+        const struct str text = kind == VALUE_IP || kind == VALUE_PORT
+                                    ? policy_address_text(kind, v.address, address)
+                                    : v.text;
+
+        limit = text_index_find(x->values, text, limit, entry_applies, q);
+    }
+    for (; other; other = other->next)
+        limit = text_index_find(x->values, other->text, limit, entry_applies, q);
+    return limit;
 }
 
 static const struct authorization_rule *find_indexed(const struct policy_set *set,
-                                                     const struct question *q)
+                                                     struct question *q)
 {
-    const struct variant *others = NULL;
     const struct policy_index *x = &set->index;
-    const struct authorization_rule *r = NULL;
-    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
-    struct attribute_value v = {0};
+    size_t entry = x->entry_count, first;
 
-    for (size_t i = 0; i < x->other_count; i++) {
+    for (size_t i = 0; i < x->attribute_count && entry > 0; i++)
+        entry = find_entry(&x->attributes[i], q, entry);
+    first = entry < x->entry_count ? x->entries[entry].rule : set->rule_count;
+    for (size_t i = 0; i < x->other_count && x->others[i] < first; i++) {
         if (applies(&set->rules[x->others[i]], q))
-            return &set->rules[x->others[i]];
+            first = x->others[i];
     }
-    for (size_t i = 0; !r && i < x->probe_count; i++) {
-        const struct policy_probe *p = &x->probes[i], *before = i ? p - 1 : NULL;
-
-        if (!before || before->attribute.id != p->attribute.id ||
-            !str_eq(before->attribute.name, p->attribute.name)) {
-            v = attribute_get(q->s, &p->attribute, scratch);
-            others = q->is_allow ? NULL : other_variants(q, &p->attribute, &v);
-        }
-        r = find_by(set, q, p, &v, others);
-    }
-    return r;
+    return first < set->rule_count ? &set->rules[first] : NULL;
 }
 
 static inline struct question question_of(const struct policy_set *set, const struct stream_info *s)
 {
     static const struct attribute_ref path = {.id = ATTRIBUTE_REQUEST_URL_PATH};
-    struct question q = {.s = s, .is_allow = set->action == POLICY_ALLOW};
+    struct question q = {.set = set, .s = s, .is_allow = set->action == POLICY_ALLOW};
 
     if (!s->stream)
         return q;

@@ -8,7 +8,7 @@
 
 #include "proxy/telemetry/stream_info.h"
 
-/* A rule of the set that matches, or NULL. */
+/* The first rule of the set that matches, or NULL. */
 const struct authorization_rule *authorize_find(const struct policy_set *set,
                                                 const struct stream_info *s);
 

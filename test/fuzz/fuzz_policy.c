@@ -1,5 +1,5 @@
 /* Lines, each a pattern behind a letter for its kind, and a last one, the value: the index of the
- * rules finds one that applies if, and only if, one of all rules does. */
+ * rules finds the first of all rules that applies. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -43,7 +43,7 @@ static void check(struct arena *a, struct policy_set *set, const struct stream_i
     for (size_t i = 0; i < set->rule_count; i++)
         all.index.others[i] = (uint32_t)i;
     policy_set_index(set, a);
-    if (!authorize_find(set, info) != !authorize_find(&all, info))
+    if (authorize_find(set, info) != authorize_find(&all, info))
         abort();
 }
 

@@ -618,10 +618,132 @@ TEST(the_index_finds_what_all_rules_would)
             struct asked a;
 
             asked_init(&a, text);
-            if (!authorize_find(set, &a.info) != !authorize_find(&all, &a.info))
+            if (authorize_find(set, &a.info) != authorize_find(&all, &a.info))
                 fail_msg("%s: the index has another answer than all rules", text);
             arena_done(&a.arena);
         }
     }
     world_done(&w);
+}
+
+static size_t draw(uint64_t *seed, size_t below)
+{
+    *seed = *seed * 6364136223846793005u + 1442695040888963407u;
+    return (size_t)(*seed >> 33) % below;
+}
+
+/* A field of a rule, its values, and the words of requests that come close to them. */
+static const struct drawn_field {
+    const char *start, *end, *values[10], *asked[10];
+} drawn_fields[] = {
+    {"operation: {paths: [",
+     "]}",
+     {"/a/b", "/A/b", "/a/*", "*/b", "/a/{*}", "/{*}/b", "/{*}/{*}/c", "/a/{**}", "/{**}/c",
+      "/{*}/{**}/b/c"},
+     {"path=/a/b", "path=/A/B", "path=/a/", "path=/a/b/c", "path=/b/b", "path=/a//b/c",
+      "path=/a;x/b", "path=/%61/b", "path=/b/a/b/c", "path=/c"}},
+    {"operation: {notPaths: [/b/b], methods: [", "]}", {"GET", "P*"}, {"method=GET", "method=put"}},
+    {"operation: {ports: [", "]}", {"9000", "9001"}, {"method=PUT"}},
+    {"operation: {hosts: [",
+     "]}",
+     {"a.test", "*.test", "a.*", "*.A.test"},
+     {"host=a.test", "host=b.a.TEST", "host=a.test:80", "host=b"}},
+    {"source: {ipBlocks: [",
+     "]}",
+     {"10.0.0.0/8", "10.1.0.0/17", "10.1.0.1", "0.0.0.0/0", "a01::/16", "::/0"},
+     {"ip=10.1.0.1", "ip=10.1.128.1", "ip=11.0.0.1", "ip=a01::1", "ip=b::1"}},
+    {"source: {namespaces: [",
+     "]}",
+     {"ab", "a*", "*b", "a*b", "*a*", "ab*b"},
+     {"peer=ab/x", "peer=abb/x", "peer=b/x", "peer=ca/x"}},
+    {"source: {notNamespaces: [", "]}", {"ab", "*b"}, {"peer=c/x"}},
+};
+
+/* A value of an array that ends with NULL unless it is full. */
+static const char *draw_text(uint64_t *seed, const char *const *texts)
+{
+    const char *text = NULL;
+
+    while (!text)
+        text = texts[draw(seed, COUNT(drawn_fields[0].values))];
+    return text;
+}
+
+static void draw_group(uint64_t *seed, struct buf *b, bool is_source)
+{
+    buf_adds(b, is_source ? "from: [" : "to: [");
+    for (size_t clauses = 1 + draw(seed, 2); clauses > 0;) {
+        const struct drawn_field *f =
+            &drawn_fields[draw(seed, 2) ? 0 : draw(seed, COUNT(drawn_fields))];
+
+        if ((f->start[0] == 's') != is_source)
+            continue;
+        buf_printf(b, "{%s", f->start);
+        for (size_t values = 1 + draw(seed, 2); values > 0; values--)
+            buf_printf(b, "'%s',", draw_text(seed, f->values));
+        buf_printf(b, "%s},", f->end);
+        clauses--;
+    }
+    buf_adds(b, "],");
+}
+
+static void draw_policy(uint64_t *seed, struct world *w, const char *action)
+{
+    struct buf b;
+
+    buf_init(&b, 1 << 16);
+    buf_printf(&b, "{action: %s, rules: [", action);
+    for (size_t rules = 1 + draw(seed, 12); rules > 0; rules--) {
+        const size_t groups = draw(seed, 8);
+
+        buf_adds(&b, "{");
+        if (groups > 0)
+            draw_group(seed, &b, false);
+        if (groups < 4)
+            draw_group(seed, &b, true);
+        buf_adds(&b, "},");
+    }
+    buf_adds(&b, "]}");
+    policy(w, "default", "drawn", "", arena_str(&w->arena, buf_str(&b)).p);
+    buf_done(&b);
+}
+
+TEST(the_index_finds_the_rule_that_trying_all_in_order_finds)
+{
+    size_t later = 0, none = 0;
+
+    for (uint64_t round = 0; round < 200; round++) {
+        const struct policy_set *set;
+        struct policy_set all;
+        uint64_t seed = round;
+        struct world w;
+
+        world_init(&w);
+        world_local(&w, "default", "web", 9000, "http", "app=web");
+        draw_policy(&seed, &w, round % 2 ? "ALLOW" : "DENY");
+        world_compile(&w);
+        set = snapshot_inbound(w.s, 9000)->policies;
+        CHECK(!set->is_tcp);
+        all = without_index(&w, set);
+        for (size_t i = 0; i < 100; i++) {
+            const struct authorization_rule *want;
+            struct str text = STR("");
+            struct asked a;
+
+            for (size_t k = 0; k < COUNT(drawn_fields); k++) {
+                if (k == 0 || draw(&seed, 2))
+                    text = arena_printf(&w.arena, "%s %s", text.p,
+                                        draw_text(&seed, drawn_fields[k].asked));
+            }
+            asked_init(&a, text.p);
+            want = authorize_find(&all, &a.info);
+            if (authorize_find(set, &a.info) != want)
+                fail_msg("seed %d: the index finds another rule for%s", (int)round, text.p);
+            later += want && want != set->rules;
+            none += !want;
+            arena_done(&a.arena);
+        }
+        world_done(&w);
+    }
+    CHECK(later > 1000 && none > 1000);
 }
