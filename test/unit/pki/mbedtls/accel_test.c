@@ -2,6 +2,7 @@
  * with ACCEL=0. Known answers, the ways of calling against each other, comparisons with
  * mbedTLS's own arithmetic, and the vectors that OpenSSL computes in vectors.py. */
 #include <mbedtls/aes.h>
+#include <mbedtls/chachapoly.h>
 #include <mbedtls/ecdh.h>
 #include <mbedtls/ecdsa.h>
 #include <mbedtls/gcm.h>
@@ -516,6 +517,46 @@ TEST(nothing_is_signed_without_randomness_or_a_key)
         CHECK_INT(mbedtls_mpi_cmp_int(&s, 0), 0); /* and nothing came out */
         mbedtls_mpi_free(&d), mbedtls_mpi_free(&r), mbedtls_mpi_free(&s);
         mbedtls_ecp_group_free(&g);
+    }
+}
+
+/* ---- ChaCha20-Poly1305 ---- */
+
+/* A message in parts is always computed by mbedTLS itself. */
+TEST(a_whole_message_of_chacha20_agrees_with_one_in_parts)
+{
+    static const unsigned char zeros[1 << 15];
+    static struct sealed text, whole, parts;
+    unsigned char key[32], nonce[12], aad[13];
+    uint64_t seed = 1;
+
+    CHECK(sodium_init() >= 0);
+    for (size_t n = 0; n < 17000; n += 1 + n / 16) {
+        unsigned char *const inputs[] = {nonce, aad, whole.tag, n ? parts.text + n - 1 : whole.tag + 15};
+        const size_t aad_bytes = n % 2 ? 5 : sizeof(aad);
+        mbedtls_chachapoly_context c;
+
+        CHECK_INT(draw_seeded(&seed, key, sizeof(key)) | draw_seeded(&seed, nonce, sizeof(nonce)), 0);
+        CHECK_INT(draw_seeded(&seed, aad, sizeof(aad)) | draw_seeded(&seed, text.text, n), 0);
+        mbedtls_chachapoly_init(&c);
+        CHECK_INT(mbedtls_chachapoly_setkey(&c, key), 0);
+        CHECK_INT(mbedtls_chachapoly_starts(&c, nonce, MBEDTLS_CHACHAPOLY_ENCRYPT), 0);
+        CHECK_INT(mbedtls_chachapoly_update_aad(&c, aad, aad_bytes), 0);
+        CHECK_INT(mbedtls_chachapoly_update(&c, n, text.text, parts.text), 0);
+        CHECK_INT(mbedtls_chachapoly_finish(&c, parts.tag), 0);
+        memcpy(whole.text, text.text, n);
+        CHECK_INT(mbedtls_chachapoly_encrypt_and_tag(&c, n, nonce, aad, aad_bytes, whole.text, whole.text, whole.tag), 0);
+        CHECK(memcmp(whole.text, parts.text, n) == 0 && memcmp(whole.tag, parts.tag, sizeof(whole.tag)) == 0);
+        CHECK_INT(mbedtls_chachapoly_auth_decrypt(&c, n, nonce, aad, aad_bytes, whole.tag, whole.text, whole.text), 0);
+        CHECK(memcmp(whole.text, text.text, n) == 0);
+        for (size_t i = 0; i < COUNT(inputs); i++) {
+            *inputs[i] ^= 1;
+            CHECK_INT(mbedtls_chachapoly_auth_decrypt(&c, n, nonce, aad, aad_bytes, whole.tag, parts.text, whole.text),
+                      MBEDTLS_ERR_CHACHAPOLY_AUTH_FAILED);
+            CHECK(memcmp(whole.text, zeros, n) == 0);
+            *inputs[i] ^= 1;
+        }
+        mbedtls_chachapoly_free(&c);
     }
 }
 
