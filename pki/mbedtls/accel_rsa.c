@@ -20,7 +20,8 @@ int __wrap_mbedtls_mpi_exp_mod(mbedtls_mpi *x, const mbedtls_mpi *a, const mbedt
                                const mbedtls_mpi *n, mbedtls_mpi *rr)
 {
     size_t limbs = (mbedtls_mpi_size(n) + sizeof(mp_limb_t) - 1) / sizeof(mp_limb_t), room;
-    mp_bitcnt_t bits = (mp_bitcnt_t)e->n * GMP_NUMB_BITS;
+    /* Only a public exponent fits into one limb, so its length may show in the time. */
+    mp_bitcnt_t bits = e->n == 1 ? mbedtls_mpi_bitlen(e) : (mp_bitcnt_t)e->n * GMP_NUMB_BITS;
     mp_limb_t *result;
     int rc;
 
