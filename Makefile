@@ -82,7 +82,7 @@ ifeq ($(TLS),mbedtls)
 MBEDLIBS  := $(addprefix $(MBEDTLS)/lib/lib,mbedtls.a mbedx509.a mbedcrypto.a)
 MBEDBUILT := $(MBEDTLS)/stamp
 # The primitives of pki/mbedtls/accel*.c for which mbedTLS has no _ALT option.
-ACCELERATED := $(if $(STOCK),,ecp_mul mpi_exp_mod)
+ACCELERATED := $(if $(STOCK),,ecp_mul mpi_exp_mod chachapoly_encrypt_and_tag chachapoly_auth_decrypt)
 override LDFLAGS += $(ACCELERATED:%=-Wl$(comma)--wrap=mbedtls_%)
 # What mbedTLS has no option for, in pki/mbedtls and proxy/wire/mbedtls.
 override LDFLAGS += $(foreach f,x509_crt_parse_der x509_crt_verify_restartable ssl_read_record \
