@@ -13,7 +13,7 @@ while IFS=' ' read -r file name; do
     file=${file%:}
     case $name in y) continue ;; esac # how tests are named, at the head of the page
     case $file in
-    *_test) path=$(find test/unit -name "$file.c") want="^TEST($name)" ;;
+    *_test) path=$(find test/unit -name "$file.c") want="^TEST[A-Z_]*($name)" ;;
     *) path=$(find test/e2e -name "test_$file.py") want="^def $name(" ;;
     esac
     if ! grep -q "$want" "$path" 2>/dev/null; then

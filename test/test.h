@@ -68,13 +68,18 @@ __attribute__((unused)) static int test_begin(__attribute__((unused)) void **sta
     return 0;
 }
 
-#define TEST(id)                                                                                   \
+#define TEST_IF(id, applies)                                                                       \
     static void test_##id(void **state);                                                           \
     __attribute__((constructor)) static void register_##id(void)                                   \
     {                                                                                              \
-        test_list[test_count++] = (struct CMUnitTest){#id, test_##id, test_begin, NULL, NULL};     \
+        if (applies)                                                                               \
+            test_list[test_count++] = (struct CMUnitTest){#id, test_##id, test_begin, NULL, NULL}; \
     }                                                                                              \
     static void test_##id(__attribute__((unused)) void **state)
+
+#define TEST(id) TEST_IF(id, true)
+/* make MODULES=none leaves it out, because it uses a module's kinds, routes or settings. */
+#define TEST_WITH_MODULES(id) TEST_IF(id, !getenv("WEFT_WITHOUT_MODULES"))
 
 #define CHECK(cond)           assert_true(cond)
 #define CHECK_INT(got, want)  assert_int_equal((got), (want))

@@ -29,10 +29,12 @@
 # ---- building the tests ----
 
 TESTLIB := $(B)/libweft-test.a
-# MODULES=none leaves out a test that includes a module's header, also by a fixture, or that says "Needs the module".
+# MODULES=none leaves out a test that includes a module's header, also by a fixture, or has its own table.
+# Of the other programs it leaves out each TEST_WITH_MODULES.
+$(if $(MODULES),$(eval export WEFT_WITHOUT_MODULES := 1))
 OF_MODULES := $(if $(MODULES),"cmd/modules/ $(notdir $(shell grep -rl --include='*.h' '"cmd/modules/' test)))
 programs_of = $(patsubst test/%.c,$(B)/test/%,$(if $(MODULES),$(shell \
-    grep -LF -e 'Needs the module' -e '_modules[] =' $(OF_MODULES:%=-e '%') $1),$1))
+    grep -LF -e '_modules[] =' $(OF_MODULES:%=-e '%') $1),$1))
 TESTS   := $(call programs_of,$(call sources,test/unit,*_test.c))
 STORIES := $(call programs_of,$(wildcard test/world/*_test.c))
 SOAKS   := $(patsubst test/%.c,$(B)/test/%,$(wildcard test/soak/*_test.c))

@@ -31,6 +31,10 @@ DIRECT = ["localhost,127.0.0.1,::1,.test", os.environ.get("no_proxy"), os.enviro
 os.environ["no_proxy"] = os.environ["NO_PROXY"] = ",".join(filter(None, DIRECT))
 
 
+def lacks_modules():
+    return binary().endswith("-core/weft")
+
+
 def pytest_configure(config):
     config.addinivalue_line("markers", "takes_long: runs only with CHECK_LONG in the environment")
     config.addinivalue_line("markers", "with_envoy: of its file, only such tests run with WEFT_PROXY=envoy")
@@ -44,7 +48,7 @@ def pytest_configure(config):
 def pytest_collection_modifyitems(config, items):
     """Leave out what does not apply. It is not skipped, because a group fails if it skips a test."""
     out = [] if IS_LONG else [i for i in items if i.get_closest_marker("takes_long")]
-    if binary().endswith("-core/weft"):
+    if lacks_modules():
         out += [i for i in items if i.get_closest_marker("needs_module") and i not in out]
     config.hook.pytest_deselected(items=out)
     items[:] = [i for i in items if i not in out]
@@ -109,7 +113,7 @@ def recorded_responses(request):
     with folder_for_daemons("weft-responses-") as folder, pytest.MonkeyPatch.context() as patch:
         patch.setenv("WEFT_RECORD_RESPONSES", folder)
         yield folder
-        found = openapi.mismatches(folder)
+        found = [] if lacks_modules() else openapi.mismatches(folder)  # it describes their members too
     if found and "WEFT_OPENAPI_MISMATCHES" in os.environ:
         with open(os.environ["WEFT_OPENAPI_MISMATCHES"], "a") as f:
             f.write("".join(f"{line}\t{request.module.__name__}\n" for line in found))

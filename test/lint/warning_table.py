@@ -151,7 +151,7 @@ def row_for(text: str, texts: set[str]) -> str:
 
 def has_test(root: pathlib.Path, name: str) -> bool:
     file, _, test = name.partition(":")
-    definition = rf"^(def {re.escape(test)}\(|TEST\({re.escape(test)}\))"
+    definition = rf"^(def {re.escape(test)}\(|TEST\w*\({re.escape(test)}\))"
     return (root / file).is_file() and re.search(definition, (root / file).read_text(), re.M) is not None
 
 

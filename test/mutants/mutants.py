@@ -75,7 +75,7 @@ def find_flaw(guard: Guard, root: pathlib.Path = ROOT) -> str:
     count = len(guard.matches(source.read_text()))
     if count != 1:
         return f"the source has this text {count} times, not once: {guard.before}"
-    if not re.search(rf"\bTEST\(\s*{guard.test}\s*\)", tests.read_text()):
+    if not re.search(rf"\bTEST\w*\(\s*{guard.test}\s*\)", tests.read_text()):
         return f"{tests.relative_to(root)} has no test {guard.test}"
     return ""
 

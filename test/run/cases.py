@@ -72,7 +72,7 @@ def verify(table: Table) -> int:
 def tests_in(source: pathlib.Path) -> list[str]:
     text = source.read_text(errors="replace")
     included = [name for path in re.findall(r'^#include "(test/.*)"', text, re.M) for name in tests_in(ROOT / path)]
-    return included + re.findall(r"^TEST\(\s*(\w+)", text, re.M)
+    return included + re.findall(r"^TEST(?:_WITH_MODULES)?\(\s*(\w+)", text, re.M)
 
 
 def cases_of_program(program: str) -> list[str]:

@@ -7,7 +7,7 @@
 #include "mesh/os/file.h"
 #include "test/test.h"
 
-TEST(the_reference_is_what_the_tables_say)
+TEST_WITH_MODULES(the_reference_is_what_the_tables_say)
 {
     struct buf have, want;
     struct arena arena;

@@ -216,7 +216,7 @@ static struct str stored(const struct kind *k, const char *version, struct arena
     return json;
 }
 
-TEST(only_what_is_known_to_be_harmless_gives_no_access)
+TEST_WITH_MODULES(only_what_is_known_to_be_harmless_gives_no_access)
 {
     size_t wrong = 0;
     struct arena a;

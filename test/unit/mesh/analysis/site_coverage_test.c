@@ -171,7 +171,7 @@ TEST(a_change_passes_once_the_policy_or_a_copy_covers_it)
     "namespace: shop}\nspec: {targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, "     \
     "name: " gateway "}], action: DENY, rules: [{to: [{operation: {" operation "}}]}]}\n"
 
-TEST(any_route_keeps_its_policies_and_other_routes_are_free)
+TEST_WITH_MODULES(any_route_keeps_its_policies_and_other_routes_are_free)
 {
     enum { LEAVES = FIND_SITE_LEAVES_POLICY, AVOIDS = FIND_HOST_AVOIDS_POLICY };
     static const char istio[] = SHARED ROUTE("r", "a.test") ROUTE("other", "o.test") OF_A;
@@ -280,7 +280,7 @@ TEST(a_public_host_may_join_a_restricted_route_that_leads_it_no_further)
     }
 }
 
-TEST(a_new_route_for_a_host_keeps_the_policies_that_name_it)
+TEST_WITH_MODULES(a_new_route_for_a_host_keeps_the_policies_that_name_it)
 {
     enum { LEAVES = FIND_SITE_LEAVES_POLICY, AVOIDS = FIND_HOST_AVOIDS_POLICY };
     static const char served[] = SHARED ROUTE("r", "a.test") OF_ADMIN;

@@ -424,7 +424,7 @@ static size_t count_flaw(const char *stored, const char *sent, int code)
     return flaw != NULL;
 }
 
-TEST(an_unsafe_document_is_refused_and_a_stored_one_is_a_problem)
+TEST_WITH_MODULES(an_unsafe_document_is_refused_and_a_stored_one_is_a_problem)
 {
     size_t flaws = 0;
 
@@ -566,7 +566,7 @@ TEST(a_stored_unsafe_document_is_refused_only_if_it_is_edited)
     IN("networking.istio.io/v1alpha3", "EnvoyFilter", SHOP("f"),                                   \
        "{configPatches: [{patch: {value: {name: " name "}}}]}")
 
-TEST(a_skipped_policy_is_refused_unless_its_kind_is_named)
+TEST_WITH_MODULES(a_skipped_policy_is_refused_unless_its_kind_is_named)
 {
     static const struct {
         const char *text, *loser; /* NULL: nothing loses it */

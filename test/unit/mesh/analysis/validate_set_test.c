@@ -224,7 +224,7 @@ static bool gives(const char *text, const struct validate_scope *scope, enum fin
     return is_right;
 }
 
-TEST(each_slip_gets_its_code_and_its_correction_gets_none)
+TEST_WITH_MODULES(each_slip_gets_its_code_and_its_correction_gets_none)
 {
     size_t wrong = 0;
 

@@ -790,7 +790,7 @@ TEST(rate_limits_come_to_those_whom_they_select_and_to_nobody_else)
     "---\napiVersion: extensions.istio.io/v1alpha1\nkind: TrafficExtension\nmetadata: {name: " name ", namespace: " ns "}\nspec: {" spec          \
     "lua: {inlineCode: 'function envoy_on_request() end'}}\n"
 
-TEST(extensions_come_to_those_whose_requests_pass_them)
+TEST_WITH_MODULES(extensions_come_to_those_whose_requests_pass_them)
 {
     static const char docs[] = NOTHING SCRIPT("mesh", "istio-system", "") SCRIPT("app", "shop", "selector: {matchLabels: {app: reviews}}, ")
         SCRIPT("elsewhere", "default", "");

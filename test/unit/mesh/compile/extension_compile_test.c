@@ -26,7 +26,7 @@ static const char *extensions(struct world *w, const struct listener *l)
 
 #define LUA "lua: {inlineCode: 'function envoy_on_request(h) end'}"
 
-TEST(extensions_apply_to_the_selected_workloads)
+TEST_WITH_MODULES(extensions_apply_to_the_selected_workloads)
 {
     struct world w;
 
@@ -47,7 +47,7 @@ TEST(extensions_apply_to_the_selected_workloads)
     world_done(&w);
 }
 
-TEST(extensions_go_by_phase_and_priority)
+TEST_WITH_MODULES(extensions_go_by_phase_and_priority)
 {
     struct world w;
     const struct listener *l;
@@ -70,7 +70,7 @@ TEST(extensions_go_by_phase_and_priority)
     world_done(&w);
 }
 
-TEST(extensions_match_ways_and_ports)
+TEST_WITH_MODULES(extensions_match_ways_and_ports)
 {
     struct world w;
 

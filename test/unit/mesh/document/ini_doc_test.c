@@ -106,7 +106,7 @@ TEST(numbers_and_switches_may_stand_in_quotes)
                        "{number: 80}}, weight: 90}]\n    retries: {attempts: 2, retryOn: \"503\"}\n");
 }
 
-TEST(a_boolean_has_any_case_but_a_free_value_keeps_it)
+TEST_WITH_MODULES(a_boolean_has_any_case_but_a_free_value_keeps_it)
 {
     static const char text[] = "[VirtualService a]\nhosts = TRUE\nhttp.match.ignoreUriCase = TRUE\n"
                                "http.corsPolicy.allowCredentials = Off\n[WasmPlugin b]\npluginConfig = TRUE\n";
@@ -283,7 +283,7 @@ static int parse_nested(size_t lists, enum syntax syntax, struct docs *d)
     return (int)docs_count(d, FIND_LIMIT);
 }
 
-TEST(ini_is_nested_as_deep_as_yaml_and_no_deeper)
+TEST_WITH_MODULES(ini_is_nested_as_deep_as_yaml_and_no_deeper)
 {
     static const enum syntax both[] = {SYNTAX_YAML, SYNTAX_INI};
     struct docs d;
@@ -468,7 +468,7 @@ TEST(empty_absent_and_numbers_in_quotes_stay_apart)
                   "retries = {}\n");
 }
 
-TEST(what_is_free_stays_json)
+TEST_WITH_MODULES(what_is_free_stays_json)
 {
     check_written(
         "apiVersion: extensions.istio.io/v1alpha1\nkind: WasmPlugin\nmetadata: {name: w}\n"

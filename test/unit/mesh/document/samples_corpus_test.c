@@ -180,7 +180,7 @@ static void judge(const struct row *r, struct score *s)
     arena_done(&a);
 }
 
-TEST(istios_samples_are_taken_and_refused_as_by_istio)
+TEST_WITH_MODULES(istios_samples_are_taken_and_refused_as_by_istio)
 {
     const struct row index = {.path = STR("INDEX.tsv")};
     struct score s = {0};

@@ -570,7 +570,7 @@ static void judge(const struct node *c, struct arena *a, struct score *s)
     docs_done(&d);
 }
 
-TEST(istios_own_validation_cases_agree)
+TEST_WITH_MODULES(istios_own_validation_cases_agree)
 {
     const char *path = corpus_path("istio/validation_cases.jsonl");
     struct score s = {0};

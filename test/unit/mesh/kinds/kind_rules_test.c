@@ -531,7 +531,7 @@ TEST(a_filter_is_an_expression)
 #define PLUGIN(url, more)  "{url: '" url "'" more "}"
 #define EXTENSIONS "extensions.istio.io/v1alpha1"
 
-TEST(a_module_has_a_url_and_a_machine)
+TEST_WITH_MODULES(a_module_has_a_url_and_a_machine)
 {
     static const struct pair_row rows[] = {
         {PLUGIN("a.b/c:latest", ""),                                                  TAKEN,   NULL},

@@ -113,7 +113,7 @@ TEST(proxy_config)
     check_wrong(PC("  concurrency: two\n"), FIND_TYPE, 1, "concurrency must be a whole number, not \"two\"");
 }
 
-TEST(traffic_extension)
+TEST_WITH_MODULES(traffic_extension)
 {
     check_taken(TE("  phase: AUTHN\n  priority: 3\n  lua: {inlineCode: 'function envoy_on_request() end'}\n"), false);
     check_wrong(TE("  lua:\n    inlineCode: |\n      function f()\n      x = = 1\n      end\n"), FIND_VALUE, 2,
@@ -123,7 +123,7 @@ TEST(traffic_extension)
     check_wrong(TE("  lua: {inlineCode: x}\n  wasm: {url: a.b/c}\n"), FIND_ONEOF, 2, "lua and wasm cannot both be given");
 }
 
-TEST(wasm_plugin)
+TEST_WITH_MODULES(wasm_plugin)
 {
     check_taken(WP("  url: https://a.b/c.wasm\n  phase: AUTHZ\n  failStrategy: FAIL_OPEN\n"
                    "  vmConfig: {env: [{name: A, value: b}, {name: H, valueFrom: HOST}]}\n"

@@ -43,7 +43,7 @@ static void check_schema(const struct schema *s, unsigned depth)
     }
 }
 
-TEST(every_row_of_every_table_is_complete)
+TEST_WITH_MODULES(every_row_of_every_table_is_complete)
 {
     CHECK(kind_at(KIND_COUNT - 1));
     for (size_t i = 0; kind_at(i); i++) {

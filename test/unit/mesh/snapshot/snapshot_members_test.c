@@ -158,7 +158,7 @@ static size_t compare(const struct layout *l, const struct shape *s)
     return missing;
 }
 
-TEST(every_member_of_a_part_is_compared)
+TEST_WITH_MODULES(every_member_of_a_part_is_compared)
 {
     static const struct shape *const parts[] = {&snapshot_listener_shape, &snapshot_cluster_shape,
                                                 &snapshot_endpoints_shape, &snapshot_vhost_shape};

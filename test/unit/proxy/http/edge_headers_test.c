@@ -169,7 +169,7 @@ TEST(an_underscore_passes_unless_a_route_writes_that_header)
     gateway_stop(&g);
 }
 
-TEST(a_gateway_with_an_extension_drops_underscores)
+TEST_WITH_MODULES(a_gateway_with_an_extension_drops_underscores)
 {
     gateway_start(&g, ORIGIN_HTTP);
     gateway_apply(&g, ALL_TO_WEB "---\napiVersion: extensions.istio.io/v1alpha1\nkind: "

@@ -131,7 +131,7 @@ TEST(page_hosts_rejects_invalid_host_names)
     }
 }
 
-TEST(xds_listens_only_on_loopback)
+TEST_WITH_MODULES(xds_listens_only_on_loopback)
 {
     struct agent_settings s;
     struct err err;

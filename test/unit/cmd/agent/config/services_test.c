@@ -539,7 +539,7 @@ TEST(audiences_are_taken_as_they_are_written)
     reading_done(&x);
 }
 
-TEST(credentials_need_a_user_and_plain_names)
+TEST_WITH_MODULES(credentials_need_a_user_and_plain_names)
 {
     check_refused("[service orders]\nport = 80\njwt.a = a\n", FIND_CONFLICT, 3, "needs run_as");
     check_refused("[service orders]\nport = 80\nworkload_api = true\n", FIND_CONFLICT, 3, "needs run_as");
@@ -553,7 +553,7 @@ TEST(credentials_need_a_user_and_plain_names)
                   FIND_LIMIT, 11, "at most 8");
 }
 
-TEST(credentials_are_not_for_one_unit_of_a_user_or_a_standalone_agent)
+TEST_WITH_MODULES(credentials_are_not_for_one_unit_of_a_user_or_a_standalone_agent)
 {
     for (int is_standalone = 0; is_standalone <= 1; is_standalone++) {
         struct reading x;
@@ -567,7 +567,7 @@ TEST(credentials_are_not_for_one_unit_of_a_user_or_a_standalone_agent)
     }
 }
 
-TEST(direct_grpc_needs_only_a_user_and_a_server)
+TEST_WITH_MODULES(direct_grpc_needs_only_a_user_and_a_server)
 {
     static const struct {
         const char *text;
@@ -593,7 +593,7 @@ TEST(direct_grpc_needs_only_a_user_and_a_server)
     }
 }
 
-TEST(instances_have_the_same_credentials)
+TEST_WITH_MODULES(instances_have_the_same_credentials)
 {
     check_refused(FIRST SECOND "run_as = 52002\njwt.a = a\n", FIND_CONFLICT, 10, "all instances");
     check_refused(FIRST SECOND "run_as = 52001\njwt.a = b\n", FIND_CONFLICT, 10, "all instances");

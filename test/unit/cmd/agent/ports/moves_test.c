@@ -193,7 +193,7 @@ static void check_edit(size_t row, enum edit edit, bool is_found_at_start)
     host_done(&h);
 }
 
-TEST(an_edit_closes_a_service_only_if_it_loses_a_restriction)
+TEST_WITH_MODULES(an_edit_closes_a_service_only_if_it_loses_a_restriction)
 {
     for (size_t row = 0; row < COUNT(rows); row++) {
         for (enum edit edit = NONE; edit < EDITS; edit++) {

@@ -128,7 +128,7 @@ static void check_fields(struct str terms, struct arena *a)
     }
 }
 
-TEST(every_condition_names_lists_kinds_and_fields_that_exist)
+TEST_WITH_MODULES(every_condition_names_lists_kinds_and_fields_that_exist)
 {
     const struct upgrade_step *s;
     struct arena a;

@@ -38,7 +38,7 @@ static struct str read_path(struct server_world *m, struct sender who, const cha
     return text;
 }
 
-TEST(nobody_reads_a_secret_and_only_an_administrator_a_sensitive_field)
+TEST_WITH_MODULES(nobody_reads_a_secret_and_only_an_administrator_a_sensitive_field)
 {
     static const char *const paths[] = {
         "/v1/namespaces/shop/wasmplugins/check",
@@ -90,7 +90,7 @@ TEST(an_editor_changes_only_its_namespaces)
 }
 
 /* A list is written item by item, and looks like a document that is written at once. */
-TEST(a_list_is_indented_like_a_document)
+TEST_WITH_MODULES(a_list_is_indented_like_a_document)
 {
     static const char *const paths[] = {"/v1/sidecars", "/v1/all", "/v1/all?limit=1"};
     struct server_world m;
@@ -113,7 +113,7 @@ TEST(a_list_is_indented_like_a_document)
     server_close(&m);
 }
 
-TEST(a_diff_says_whether_a_hidden_value_changes_whatever_else_does)
+TEST_WITH_MODULES(a_diff_says_whether_a_hidden_value_changes_whatever_else_does)
 {
     struct sender editor;
     struct server_world m;

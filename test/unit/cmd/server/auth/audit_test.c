@@ -133,7 +133,7 @@ TEST(each_refused_credential_leaves_a_row_without_its_secret)
     server_close(&m);
 }
 
-TEST(a_refused_change_names_its_documents)
+TEST_WITH_MODULES(a_refused_change_names_its_documents)
 {
     struct server_world m;
     struct sender editor;
@@ -147,7 +147,7 @@ TEST(a_refused_change_names_its_documents)
     server_close(&m);
 }
 
-TEST(every_sign_in_to_the_console_is_recorded)
+TEST_WITH_MODULES(every_sign_in_to_the_console_is_recorded)
 {
     const struct sender browser = {.peer = "192.0.2.9", .fields = "Origin: https://weft\r\n"};
     struct ledger_audit row;
@@ -173,7 +173,7 @@ TEST(every_sign_in_to_the_console_is_recorded)
 }
 
 /* Whatever route shows the secret. The expectation comes from the response. */
-TEST(a_read_is_recorded_exactly_if_it_shows_a_secret)
+TEST_WITH_MODULES(a_read_is_recorded_exactly_if_it_shows_a_secret)
 {
     static const char *const paths[] = {
         "/v1/namespaces/shop/wasmplugins/a",
@@ -218,7 +218,7 @@ TEST(a_read_is_recorded_exactly_if_it_shows_a_secret)
 
 /* ---- how much is written ---- */
 
-TEST(repeated_reads_are_counted_and_not_written_one_by_one)
+TEST_WITH_MODULES(repeated_reads_are_counted_and_not_written_one_by_one)
 {
     struct server_world m;
     struct sender ann;

@@ -184,7 +184,7 @@ static const struct {
 };
 /* clang-format on */
 
-TEST(an_editor_is_told_why_a_document_reaches_too_far)
+TEST_WITH_MODULES(an_editor_is_told_why_a_document_reaches_too_far)
 {
     struct teams t;
 

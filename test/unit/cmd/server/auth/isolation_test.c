@@ -487,7 +487,7 @@ static void run_seed(unsigned seed, unsigned accepted[KIND_COUNT])
     buf_done(&before);
 }
 
-TEST(no_document_of_an_editor_reaches_another_team)
+TEST_WITH_MODULES(no_document_of_an_editor_reaches_another_team)
 {
     unsigned accepted[KIND_COUNT] = {0};
     uint64_t seeds = SEEDS;

@@ -98,7 +98,7 @@ static size_t count_mentions(struct server_world *m, struct sender who, const ch
     return count;
 }
 
-TEST(a_watch_of_the_fleet_has_only_the_own_namespaces)
+TEST_WITH_MODULES(a_watch_of_the_fleet_has_only_the_own_namespaces)
 {
     struct server_world m;
     struct client own, all;
@@ -123,7 +123,7 @@ TEST(a_watch_of_the_fleet_has_only_the_own_namespaces)
     server_close(&m);
 }
 
-TEST(an_editor_reads_no_text_of_another_namespace)
+TEST_WITH_MODULES(an_editor_reads_no_text_of_another_namespace)
 {
     struct server_world m;
     struct sender shop;
@@ -138,7 +138,7 @@ TEST(an_editor_reads_no_text_of_another_namespace)
     server_close(&m);
 }
 
-TEST(a_reader_of_its_own_namespaces_reads_nothing_of_others)
+TEST_WITH_MODULES(a_reader_of_its_own_namespaces_reads_nothing_of_others)
 {
     struct server_world m;
     struct sender readers[2];
@@ -199,7 +199,7 @@ TEST(reading_is_limited_only_to_named_namespaces)
     server_close(&m);
 }
 
-TEST(a_list_of_monitors_does_not_tell_which_names_other_namespaces_have)
+TEST_WITH_MODULES(a_list_of_monitors_does_not_tell_which_names_other_namespaces_have)
 {
     static const char service[] =
         SERVICE(IN("shop", "web") ", annotations: {weft/monitors: 'ledger.bank, absent.bank'}",

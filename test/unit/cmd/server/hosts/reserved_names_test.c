@@ -109,7 +109,7 @@ static void delete_documents(struct server_world *m)
     team_call(m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback?openAccess", NULL, 200);
 }
 
-TEST(a_name_that_a_document_mentions_stays_with_its_host)
+TEST_WITH_MODULES(a_name_that_a_document_mentions_stays_with_its_host)
 {
     struct server_world m;
     struct str first, second;

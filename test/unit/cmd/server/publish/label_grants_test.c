@@ -139,7 +139,7 @@ static const struct {
      "default/blog:role=front", false},
 };
 
-TEST(a_document_gives_nothing_before_the_grant_that_status_names)
+TEST_WITH_MODULES(a_document_gives_nothing_before_the_grant_that_status_names)
 {
     for (size_t i = 0; i < COUNT(gifts); i++) {
         struct server_world m;
@@ -174,7 +174,7 @@ static bool may_offer(struct server_world *m, struct str host, const char *ns, c
                         &m->w.err) == 0;
 }
 
-TEST(a_label_that_gives_something_stays_with_its_first_service)
+TEST_WITH_MODULES(a_label_that_gives_something_stays_with_its_first_service)
 {
     static const char labels[] = "\"role\":\"front\",\"app\":\"vault\",\"version\":\"v2\"";
 
@@ -422,7 +422,7 @@ TEST(a_gateway_of_the_root_namespace_takes_only_free_labels)
     server_close(&m);
 }
 
-TEST(a_label_of_a_token_is_only_for_hosts_that_were_granted_the_service)
+TEST_WITH_MODULES(a_label_of_a_token_is_only_for_hosts_that_were_granted_the_service)
 {
     struct server_world m;
     struct str early, root, edge;
@@ -465,7 +465,7 @@ TEST(a_gateway_of_the_root_namespace_takes_no_label_beside_those_of_its_token)
     server_close(&m);
 }
 
-TEST(a_revoked_label_is_not_taken_again)
+TEST_WITH_MODULES(a_revoked_label_is_not_taken_again)
 {
     for (int is_gateway = 0; is_gateway < 2; is_gateway++) {
         struct server_world m;
