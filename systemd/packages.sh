@@ -43,7 +43,7 @@ members() { # GROUP
         echo openapi-specification python3-jsonschema
         echo dbus git jq lintian mandoc mmdebstrap rpm systemd systemd-container systemd-sysv
         echo chromium fonts-inter haproxy keepalived knot knot-dnsutils pebble prometheus python3-grpcio serf
-        echo lexicon tinyproxy-bin varnish wireguard-go wireguard-tools
+        echo alertmanager-irc-relay lexicon tinyproxy-bin varnish wireguard-go wireguard-tools
         echo default-jdk-headless maven python3-pip
         command -v go >/dev/null || echo golang-go
         command -v npm >/dev/null || echo nodejs npm
@@ -183,7 +183,8 @@ if [ -n "$want" ]; then
     # shellcheck disable=SC2086
     apt_get install $want || die "apt-get failed; check its sources and the network, and repeat"
     # The tests start their own servers; those of the packages would listen from the next boot on.
-    for pair in etcd-server:etcd patroni:patroni postgresql:postgresql redis-server:redis-server; do
+    for pair in alertmanager-irc-relay:alertmanager-irc-relay etcd-server:etcd patroni:patroni \
+        postgresql:postgresql redis-server:redis-server; do
         case " $want " in *" ${pair%:*} "*) systemctl --quiet disable "${pair#*:}" 2>/dev/null || true ;; esac
     done
 fi

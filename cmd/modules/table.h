@@ -25,6 +25,7 @@
     ROW(workload,    YES,  YES,   YES, NO,       NO) \
     ROW(acme,        NO,   YES,   NO,  NO,       NO) \
     ROW(traffic,     NO,   YES,   YES, NO,       NO) \
+    ROW(notify,      NO,   YES,   YES, NO,       NO) \
     ROW(deploy,      YES,  YES,   YES, NO,       NO) \
     ROW(sites,       YES,  YES,   YES, NO,       NO) \
     ROW(docker,      YES,  NO,    YES, NO,       NO) \

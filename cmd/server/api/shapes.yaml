@@ -357,6 +357,22 @@ GET /v1/gossip:
         hosts: integer
         key: (in use|being rotated)
         rotated: time
+POST /v1/notifications:
+  200: Notifications
+DELETE /v1/notifications:
+  200:
+    removed: boolean
+POST /v1/notifications/test:
+  200:
+    sent: boolean
+  424: {application/problem+json: Problem}
+
+Notifications:
+  receiver: string. The host and port of the URL.
+  format: (alertmanager|slack|text)
+  wait: string. A duration.
+  heartbeat?: string. The host and port of its URL.
+
 POST /v1/agree:
   200:
     revision: integer
@@ -883,6 +899,7 @@ Status:
   compatibilityLevel: string. Always `0.8`.
   trafficSince?: time. It and the next two are absent until the server has first asked the agents.
   traffic? trafficEnded?: TrafficFinding[]
+  notifications?: Notifications
 
 Server:
   id name version advertise link: string

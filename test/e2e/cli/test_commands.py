@@ -408,6 +408,8 @@ def test_every_command_that_prints_has_json(table, s):
     run(c, f"credential create a --ca {c.state}/ca/root.crt")
     run(c, "allow client web --dry-run")
     each(c, "upgrade check, consul check", codes=(0, 1))
+    other.app("hook", 8000, APP)
+    each(c, f"notify set http://{other.ip4}:8000/, notify test, notify off")
     run(c, "credential password staff --user ann", text="secret")
     run(c, "edit ap/a", env={"EDITOR": "echo >>"})
     wait_until("the caller is known", lambda: c.weft("policy", "suggest", "web").returncode == 0)
