@@ -24,9 +24,9 @@ static const char *const exit_codes[] = {
     [EXIT_DENIED] = "not allowed",
     [EXIT_NOT_FOUND] = "not found",
     [EXIT_TIMEOUT] = "timed out waiting",
-    [EXIT_COMMAND_FAILED] = "the command of a deploy has failed",
-    [EXIT_UNHEALTHY] = "the deployed instance is not healthy",
-    [EXIT_CALLS_FAIL] = "the deployed instance fails calls",
+    [EXIT_COMMAND_FAILED] = "the command of a deploy, or the check of a rollout, has failed",
+    [EXIT_UNHEALTHY] = "the new instance or version is not healthy",
+    [EXIT_CALLS_FAIL] = "the new instance or version fails calls",
 };
 
 const char *exit_code_text(int code)

@@ -27,6 +27,7 @@
     ROW(traffic,     NO,   YES,   YES, NO,       NO) \
     ROW(notify,      NO,   YES,   YES, NO,       NO) \
     ROW(deploy,      YES,  YES,   YES, NO,       NO) \
+    ROW(rollout,     NO,   YES,   YES, YES,      NO) \
     ROW(sites,       YES,  YES,   YES, NO,       NO) \
     ROW(docker,      YES,  NO,    YES, NO,       NO) \
     ROW(consul,      YES,  NO,    YES, NO,       NO) \

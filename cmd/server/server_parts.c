@@ -154,12 +154,12 @@ void server_parts_close(struct server_parts *p)
     p->close_listeners(p->arg);
     operation_end_watches(api);
     api_cancel_backup(api);
-    change_queue_free(api->changes);
     change_log_free(api->change_log);
     unsafe_documents_free(api->unsafe_documents);
     forwarding_free(api->forwarding);
     peer_query_route_free(api->peer_query_route);
-    server_modules_close(s);
+    server_modules_close(s); /* they may have jobs in the queue */
+    change_queue_free(api->changes);
     daily_backup_free(api->daily_backup);
     key_holders_free(s->key_holders);
     authority_renewal_free(p->authority_renewal);

@@ -25,6 +25,8 @@ struct document_module {
     size_t kind_count;
     /* The annotations that it reads, and then NULL. Validation reports those that resemble one. */
     const char *const *annotations;
+    /* Those that an editor of some namespaces may set, with blanks between them. */
+    const char *editors_annotations;
     /* How it derives the core's documents from its own. Only one module can have these. */
     const struct derivation_hooks *derivation;
 

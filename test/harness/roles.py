@@ -78,6 +78,8 @@ ROUTES = {
         "DELETE /v1/sites/{site}",
         "PUT /v1/services/{ns}/{name}/callers/{caller}",
         "DELETE /v1/services/{ns}/{name}/callers/{caller}",
+        "POST /v1/services/{ns}/{name}/rollout",
+        "DELETE /v1/services/{ns}/{name}/rollout",
         "DELETE /v1/{kind}",
         "PUT /v1/namespaces/{ns}/{kind}/{name}",
         "DELETE /v1/namespaces/{ns}/{kind}/{name}",

@@ -573,6 +573,13 @@ DELETE /v1/services/{ns}/{name}/callers/{caller}:
   409: {application/problem+json: OutcomeProblem}
   424: {application/problem+json: OutcomeProblem}
   504: {application/problem+json: OutcomeProblem}
+POST /v1/services/{ns}/{name}/rollout:
+  200: Rollout
+  409: {application/problem+json: RolloutProblem}
+  424: {application/problem+json: RolloutProblem}
+DELETE /v1/services/{ns}/{name}/rollout:
+  200: Rollout
+  409: {application/problem+json: RolloutProblem}
 GET /v1/credentials/status:
   200:
     (with): Page
@@ -615,6 +622,33 @@ OutcomeProblem:
   undoneBy?: integer. The revision that has restored the site.
   warnings? notes?: string[]
   (with): OutcomeDetails
+
+Rollout:
+  service: string
+  state: (promoted|held|unchanged|taken back)
+  warnings notes: string[]
+  (with): RolloutDetails
+
+RolloutProblem:
+  type title detail: string
+  status: integer
+  code? service? state? reason?: string
+  undoneBy?: integer. The revision that has taken the rollout back.
+  warnings? notes?: string[]
+  (with): RolloutDetails
+
+RolloutDetails:
+  revision?: integer
+  steps?:
+    - percent: integer
+      good: boolean
+      from to: RolloutCalls
+  rules?:
+    - kind namespace name weights: string
+      rule: integer
+
+RolloutCalls:
+  calls failed p95Ms: integer
 
 OutcomeDetails:
   site?: Site

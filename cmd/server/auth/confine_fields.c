@@ -9,6 +9,7 @@
 #include "mesh/expr/url.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/module.h"
 #include "mesh/schema/namespace_list.h"
 #include "store/records/registry.h"
 
@@ -381,6 +382,10 @@ static bool may_annotate(struct str key)
                  "weft/before-authorizer weft/background weft/vm-config weft/plugin-config "
                  "weft/imported-from weft/expected weft/calls-by-address weft/monitors");
 
+    for (const struct document_module *const *m = document_modules; *m; m++) {
+        if (str_has_word(str_from((*m)->editors_annotations), key))
+            return true;
+    }
     return !str_starts(key, STR("weft/")) || str_starts(key, STR("weft/error-page-")) ||
            str_has_word(allowed, key);
 }

@@ -12,16 +12,30 @@ static double estimate(struct call_baseline b)
     return (errors + sqrt(errors) + 1) / ((double)b.calls + 4);
 }
 
-double call_compare_errors(uint64_t errors, uint64_t calls, struct call_baseline usual,
-                           double least)
+/* The evidence that the chance of an error is above `p`; none if the share is below `least`. */
+static double evidence_above(uint64_t errors, uint64_t calls, double p, double least)
 {
     const double share = (double)errors / (double)MAX(calls, 1);
-    const double p = fmax(estimate(usual), least / 2);
 
-    if (share < 2 * p)
+    if (share < least || share <= p || p >= 1)
         return 0;
     return (double)errors * log(share / p) +
            (errors < calls ? (double)(calls - errors) * log((1 - share) / (1 - p)) : 0);
+}
+
+double call_compare_errors(uint64_t errors, uint64_t calls, struct call_baseline usual,
+                           double least)
+{
+    const double p = fmax(estimate(usual), least / 2);
+
+    return evidence_above(errors, calls, p, 2 * p);
+}
+
+double call_compare_errors_by(uint64_t errors, uint64_t calls, struct call_baseline usual,
+                              double margin)
+{
+    return evidence_above(errors, calls, fmax(estimate(usual), usual.share + margin / 2),
+                          usual.share + margin);
 }
 
 /* The median alone would miss a slow group where about half of the baseline's pages are slow. */

@@ -25,6 +25,9 @@ struct call_baseline {
 /* The share of errors must be at least twice the usual one, and at least `least`. */
 double call_compare_errors(uint64_t errors, uint64_t calls, struct call_baseline usual,
                            double least);
+/* The same, but the share must exceed the usual one by `margin`. */
+double call_compare_errors_by(uint64_t errors, uint64_t calls, struct call_baseline usual,
+                              double margin);
 /* Most calls of the group must take over `factor` times as long as most of the baseline's. */
 double call_compare_latency(const struct call_counts *group, const struct call_counts *baseline,
                             unsigned factor);

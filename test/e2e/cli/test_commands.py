@@ -258,7 +258,7 @@ def test_on_a_machine_without_a_mesh_each_command_works_or_says_how_to_get_one(t
     (tmp_path / "docs").write_text(POLICY % "a")
     (tmp_path / "root.key").touch()
     more = {"allow": "a web", "deploy": "web -- true", "backup": "b", "export xds": ".", "envoy-bootstrap": "."}
-    more["credential password"] = "a --user b --remove"
+    more |= {"credential password": "a --user b --remove", "rollout": "web --abort"}
     env = {k: v for k, v in os.environ.items() if k == "PATH" or k.endswith("SAN_OPTIONS")}
     env |= {name: str(tmp_path / name) for name in ("HOME", "WEFT_CONFIG_DIR", "WEFT_STATE_DIR")}
     alone = ["unshare", "--mount", "--net", "sh", "-c", 'mount -t tmpfs none /run && exec "$0" "$@"', binary()]
@@ -411,6 +411,7 @@ def test_every_command_that_prints_has_json(table, s):
     other.app("hook", 8000, APP)
     each(c, f"notify set http://{other.ip4}:8000/, notify test, notify off")
     run(c, "credential password staff --user ann", text="secret")
+    run(c, "rollout web --abort")
     run(c, "edit ap/a", env={"EDITOR": "echo >>"})
     wait_until("the caller is known", lambda: c.weft("policy", "suggest", "web").returncode == 0)
     (c.dir / "suggested.yaml").write_text(c.weft("policy", "suggest", "web").stdout)

@@ -124,7 +124,7 @@ interface IssuedCertificate { serial: string; identity: string; host: string; no
 // ---- documents ----
 
 interface DocumentName { kind: string; namespace: string; name: string }
-interface MeshDocument { apiVersion?: string; kind: string; metadata: { name: string; namespace: string; resourceVersion: string; creationTimestamp: string }; spec?: any; status?: Conditioned }
+interface MeshDocument { apiVersion?: string; kind: string; metadata: { name: string; namespace: string; resourceVersion: string; creationTimestamp: string; annotations?: Record<string, string> }; spec?: any; status?: Conditioned }
 interface Condition { type: string; status: string; reason: string; message: string }
 interface Conditioned { conditions?: Condition[]; listeners?: Conditioned[]; parents?: Conditioned[] }
 interface Finding { code: string; severity: string; line?: number; column?: number; object?: string; detail: string; hint?: string }

@@ -10,7 +10,7 @@
  */
 #pragma once
 
-#include "cmd/modules/deploy/agent/deploy_latency.h"
+#include "cmd/modules/deploy/common/deploy_latency.h"
 
 #define DEPLOY_WATCH_BRIEF_MS  3000
 #define DEPLOY_WATCH_CALLS_MIN 10u /* fewer calls are no evidence that a version is good */

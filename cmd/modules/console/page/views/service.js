@@ -48,6 +48,20 @@ function narrowedNotice(narrowed) {
     link(addressWith({ caller: "", instance: "", route: "" }), "Show all calls"));
 }
 
+/** @param {MeshDocument[]} documents @param {string} key NAMESPACE/NAME */
+function rolloutNotice(documents, key) {
+  const read = (/** @type {MeshDocument} */ document) => {
+    try {
+      return JSON.parse(document.metadata.annotations?.["weft/rollout"] ?? "null");
+    } catch {
+      return null;
+    }
+  };
+  const step = documents.map(read).find((one) => one?.service === key);
+  return step && notice("info", `A rollout sends ${step.percent}% of the calls of ${step.from} to ${step.to}.`, "To take it back: ",
+    command(commandLine(["rollout", key], { abort: true })));
+}
+
 /** @param {Call[]} callers @param {Party} service @param {boolean} requiresTls @param {string} since */
 function plaintextCard(callers, service, requiresTls, since) {
   const plain = callers.filter((call) => isPlaintext(call, "hour"));
@@ -130,6 +144,7 @@ export function serviceView(namespace, name) {
         rangeChoice(range), linkButton(to.map({ namespace, focus: name }), "Show on the map"), linkButton(to.requests(requests), "Requests")),
       findings.length > 0 && card("Incidents", h("ul", { class: "list" }, findings.slice(0, MOST_FINDINGS).map((finding) => findingRow(finding, traffic.findings.items, true))),
         [findings.length > MOST_FINDINGS && [link(to.map({ namespace, focus: name, findings: "all" }), `All ${findings.length}`), " · "], periodLabel(traffic.findings)]),
+      range.isLive && rolloutNotice(data.documents, `${namespace}/${name}`),
       narrowedNotice(narrowed),
       card(isGateway ? "Calls that it forwards" : "Calls that it gets", h("div", { class: "figures joined" }, figures(breakdown.total.rows[0] ?? NO_TOTALS)), coverage(range, breakdown.total)),
       gapNotices(traffic),

@@ -1,4 +1,4 @@
-#include "cmd/modules/deploy/agent/deploy_latency.h"
+#include "cmd/modules/deploy/common/deploy_latency.h"
 
 #include <math.h>
 

@@ -1,5 +1,5 @@
 /* Which builds are stopped for being slow, on simulated days. */
-#include "cmd/modules/deploy/agent/deploy_latency.h"
+#include "cmd/modules/deploy/common/deploy_latency.h"
 
 #include <math.h>
 

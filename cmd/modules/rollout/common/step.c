@@ -1,0 +1,177 @@
+#include "cmd/modules/rollout/common/step.h"
+
+#include "proxy/telemetry/calls/call_comparison.h"
+
+#define CLEAR       CALL_EVIDENCE_CLEAR
+#define BRIEF_MS    3000 /* failures within this time may be those of a start */
+#define LEAST_4XX   0.1
+#define ABOVE_P95   0.05
+#define KNOWN_CALLS 1000000u /* of a baseline that is no estimate */
+
+double step_share(const struct call_counts *c, enum counter which)
+{
+    return (double)c->n[which] / (double)MAX(c->n[COUNTER_CALLS], 1);
+}
+
+static bool has_peers(const struct step *s, enum step_end end)
+{
+    return s->percent < 100 && s->calls.old[end].n[COUNTER_CALLS] >= CALL_BASELINE_MIN;
+}
+
+const struct call_counts *step_baseline(const struct step *s, enum step_end end)
+{
+    return has_peers(s, end) ? &s->calls.old[end] : &s->past[end];
+}
+
+/* The time on a scale on which a step is as long as the warm-up of a deploy. */
+static int64_t scaled_ms(const struct step *s, const struct step_limits *l)
+{
+    return s->counted_ms * DEPLOY_WARMUP_MS / l->each_ms;
+}
+
+/* A period in which a version has no calls does not show whether an outage has begun. */
+static bool is_outage(const struct step *s, const struct step_calls *period)
+{
+    struct call_counts old = period->old[STEP_SOURCE], new = period->new[STEP_SOURCE];
+
+    call_counts_add(&old, &period->old[STEP_DESTINATION]);
+    call_counts_add(&new, &period->new[STEP_DESTINATION]);
+    if (2 * old.n[COUNTER_FAILED] < old.n[COUNTER_CALLS] ||
+        2 * new.n[COUNTER_FAILED] < new.n[COUNTER_CALLS])
+        return false;
+    return s->is_in_outage || (old.n[COUNTER_CALLS] > 0 && new.n[COUNTER_CALLS] > 0);
+}
+
+void step_add(struct step *s, const struct step_limits *l, const struct step_calls *period,
+              int64_t lasted_ms)
+{
+    s->is_in_outage = is_outage(s, period);
+    s->counted_ms += s->is_in_outage ? 0 : lasted_ms - s->lasted_ms;
+    s->lasted_ms = lasted_ms;
+    for (enum step_end e = 0; e < STEP_ENDS && !s->is_in_outage; e++) {
+        struct deploy_durations d = {.own = period->new[e], .known = period->new[e]};
+
+        if (s->percent < 100)
+            d.others = period->old[e];
+        deploy_latency_add(&s->latency[e], &d, scaled_ms(s, l));
+        call_counts_add(&s->calls.old[e], &period->old[e]);
+        call_counts_add(&s->calls.new[e], &period->new[e]);
+        if (period->new[e].n[COUNTER_FAILED] == 0)
+            continue;
+        s->first_failure_ms = s->first_failure_ms ? s->first_failure_ms : lasted_ms;
+        s->last_failure_ms = lasted_ms;
+    }
+}
+
+static bool is_last(const struct step *s, const struct step_limits *l)
+{
+    return s->lasted_ms >= STEP_LENGTHS_MAX * l->each_ms;
+}
+
+/* Before its end a step is judged many times, so it then needs more evidence. */
+static enum step_verdict judge_errors(const struct step *s, const struct step_limits *l,
+                                      enum step_end end)
+{
+    const struct call_counts *new = &s->calls.new[end], *old = step_baseline(s, end);
+    const uint64_t calls = new->n[COUNTER_CALLS], failed = new->n[COUNTER_FAILED];
+    const struct call_baseline usual = {step_share(old, COUNTER_FAILED), old->n[COUNTER_CALLS]},
+                               usual_4xx = {step_share(old, COUNTER_CLIENT_ERRORS), usual.calls};
+    /* Without a baseline the limit is absolute. */
+    const struct call_baseline known = usual.calls ? usual : (struct call_baseline){0, KNOWN_CALLS};
+    const double enough = is_last(s, l) ? CLEAR : 2 * CLEAR;
+    const bool is_brief = s->last_failure_ms - s->first_failure_ms < BRIEF_MS && !is_last(s, l);
+
+    if (failed >= CALLS_FEW && !is_brief &&
+        call_compare_errors_by(failed, calls, known, l->max_failures) >= enough)
+        return STEP_FAILS;
+    if (s->counted_ms >= l->each_ms && call_compare_errors(new->n[COUNTER_CLIENT_ERRORS], calls,
+                                                           usual_4xx, LEAST_4XX) >= 2 * CLEAR)
+        return STEP_REJECTS;
+    return step_share(new, COUNTER_FAILED) > usual.share + l->max_failures ? STEP_UNDECIDED
+                                                                           : STEP_GOOD;
+}
+
+static struct call_counts recent_calls(const struct deploy_latency *d)
+{
+    struct call_counts recent = d->earlier.own;
+
+    call_counts_add(&recent, &d->latest.own);
+    return recent;
+}
+
+/* The first half of a step is left to the warm-up. */
+static enum step_verdict judge_p95(const struct step *s, const struct step_limits *l,
+                                   enum step_end end)
+{
+    const struct deploy_latency *d = &s->latency[end];
+    const struct call_counts *late =
+        call_counts_timed(&d->late.own) >= CALL_BASELINE_MIN ? &d->late.own : &s->calls.new[end];
+    const struct call_baseline allowed = {ABOVE_P95, KNOWN_CALLS};
+    const struct call_counts recent = recent_calls(d);
+
+    if (call_counts_quantile(late, 95) <= l->max_p95_ms)
+        return STEP_GOOD;
+    if (call_counts_quantile(&recent, 95) <= l->max_p95_ms)
+        return STEP_UNDECIDED;
+    if (is_last(s, l))
+        return STEP_SLOW;
+    return scaled_ms(s, l) - d->faster_ms >= DEPLOY_WARMUP_MS / 2 &&
+                   call_compare_errors(call_counts_slower(late, l->max_p95_ms),
+                                       call_counts_timed(late), allowed, 0) >= CLEAR
+               ? STEP_SLOW
+               : STEP_UNDECIDED;
+}
+
+/* A deploy's verdict is about the latest calls, which may be few, and fast by chance. */
+static enum step_verdict judge_latency(const struct step *s, const struct step_limits *l,
+                                       enum step_end end)
+{
+    static const struct call_counts none;
+    const struct deploy_latency *d = &s->latency[end];
+    const struct call_counts *usual = step_baseline(s, end);
+    const struct call_counts recent = recent_calls(d);
+    struct deploy_slowness slowness;
+
+    if (s->counted_ms < l->each_ms)
+        return STEP_UNDECIDED;
+    if (l->max_p95_ms)
+        return judge_p95(s, l, end);
+    slowness = deploy_latency_judge(d, has_peers(s, end) ? &none : usual,
+                                    is_last(s, l) ? INT32_MAX : scaled_ms(s, l), 0);
+    if (slowness.kind != SLOWNESS_NONE)
+        return slowness.kind == SLOWNESS_LASTING ? STEP_SLOW : STEP_UNDECIDED;
+    if (call_compare_latency(&d->late.own, usual, CALL_SLOW_FACTOR) < CALL_EVIDENCE_DOUBTFUL)
+        return STEP_GOOD;
+    return is_last(s, l) && call_compare_latency(&d->late.own, usual, CALL_SLOW_FACTOR) >= CLEAR &&
+                   call_compare_latency(&recent, usual, CALL_SLOW_FACTOR - 1) > 0
+               ? STEP_SLOW
+               : STEP_UNDECIDED;
+}
+
+enum step_verdict step_judge(const struct step *s, const struct step_limits *l, enum step_end *end)
+{
+    const struct call_counts *new = s->calls.new;
+    enum step_verdict lack = STEP_GOOD;
+    bool has_doubt = false;
+
+    for (*end = 0; *end < STEP_ENDS; ++*end) {
+        const enum step_verdict errors = judge_errors(s, l, *end),
+                                latency = judge_latency(s, l, *end);
+
+        if (errors > STEP_GOOD || latency > STEP_GOOD)
+            return errors > STEP_GOOD ? errors : latency;
+        has_doubt |= errors == STEP_UNDECIDED || latency == STEP_UNDECIDED;
+    }
+    *end = new[STEP_DESTINATION].n[COUNTER_CALLS] > new[STEP_SOURCE].n[COUNTER_CALLS]
+               ? STEP_DESTINATION
+               : STEP_SOURCE;
+    if (s->is_silent)
+        lack = STEP_SILENT;
+    else if (s->counted_ms < l->each_ms)
+        lack = STEP_OUTAGE;
+    else if (new[*end].n[COUNTER_CALLS] < l->min_calls)
+        lack = STEP_FEW_CALLS;
+    if (is_last(s, l))
+        return lack; /* a doubt that is left is within chance */
+    return lack != STEP_GOOD || has_doubt || s->is_in_outage ? STEP_UNDECIDED : STEP_GOOD;
+}

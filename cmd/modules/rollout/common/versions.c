@@ -1,0 +1,323 @@
+#include "cmd/modules/rollout/common/versions.h"
+
+#include <ctype.h>
+
+#include "cmd/operation/tree.h"
+#include "mesh/schema/model.h"
+
+#define NAME_BYTES   56u /* leaves room for a number in a DNS label */
+#define CREATOR_PATH "metadata.annotations." CREATOR_ANNOTATION
+#define CREATOR      "rollout"
+
+static struct str namespace_of(const struct node *document)
+{
+    return node_text(document, "metadata.namespace");
+}
+
+struct str versions_fqdn(const struct versions *v, struct str host, const struct node *document)
+{
+    return model_fqdn(v->arena, host, namespace_of(document), v->domain);
+}
+
+static struct str host_of_rule(const struct versions *v, const struct node *rule)
+{
+    return versions_fqdn(v, node_text(rule, "spec.host"), rule);
+}
+
+/* Return a copy of the labels, which may be NULL, with this version or with none. */
+static struct node *with_version(struct arena *a, const struct node *labels, struct str version)
+{
+    struct node *copy = labels ? node_copy(a, labels) : node_new(a, NODE_MAP);
+
+    tree_put(copy, STR("version"), version.n ? node_string(a, version) : NULL);
+    return copy;
+}
+
+static struct node *find_named(const struct node *first, const char *path, struct str name)
+{
+    while (first && !str_eq(node_text(first, path), name))
+        first = first->next;
+    return (struct node *)(uintptr_t)first;
+}
+
+static const struct node *own_selector(const struct versions *v)
+{
+    const struct node *own =
+        node_path(find_named(v->all_services->first, "metadata.name", v->name), "spec.selector");
+    struct node *app = node_new(v->arena, NODE_MAP);
+
+    tree_set(v->arena, app, "app", v->name);
+    return own && own->count > 0 ? own : app;
+}
+
+void versions_init(struct versions *v, const struct node *service, struct node *rules,
+                   struct node *services, struct arena *a)
+{
+    const struct str fqdn = node_text(service, "service.fqdn");
+    const struct node *selector;
+    size_t at;
+
+    *v = (struct versions){.arena = a,
+                           .service = service,
+                           .ns = node_text(service, "namespace"),
+                           .name = node_text(service, "name"),
+                           .fqdn = fqdn,
+                           .domain = str_find(fqdn, STR(".svc."), &at)
+                                         ? str_sub(fqdn, at + strlen(".svc."), fqdn.n)
+                                         : STR("cluster.local"),
+                           .all_rules = rules,
+                           .all_services = services};
+    for (const struct node *r = rules->first; r; r = r->next) {
+        const bool is_own = str_eq(host_of_rule(v, r), fqdn);
+
+        for (struct node *n = is_own ? node_first(r, "spec.subsets") : NULL; n; n = n->next)
+            map_put(&v->subsets, node_text(n, "name"), n);
+    }
+    selector = own_selector(v);
+    for (struct node *s = services->first; s; s = s->next) {
+        if (node_path(s, "spec.selector.version") &&
+            node_eq(with_version(a, node_path(s, "spec.selector"), STR_NONE), selector))
+            map_put(&v->services, versions_fqdn(v, node_text(s, "metadata.name"), s), s);
+    }
+}
+
+void versions_done(struct versions *v)
+{
+    map_done(&v->subsets);
+    map_done(&v->services);
+    map_done(&v->named);
+    map_done(&v->changed);
+}
+
+static struct str host_of(const struct versions *v, const struct node *route, const struct node *d)
+{
+    const struct str kind = node_text(d, "kind"), ns = node_text(d, "namespace");
+
+    if (node_path(d, "destination"))
+        return versions_fqdn(v, node_text(d, "destination.host"), route);
+    if (kind.n && !str_eq(kind, STR("Service")))
+        return STR("");
+    return model_fqdn(v->arena, node_text(d, "name"), ns.n ? ns : namespace_of(route), v->domain);
+}
+
+bool versions_find(struct versions *v, const struct node *route, const struct node *destination,
+                   struct str *version)
+{
+    const struct str host = host_of(v, route, destination),
+                     subset = node_text(destination, "destination.subset");
+    const struct node *service = map_get(&v->services, host);
+
+    *version = node_text(service, "spec.selector.version");
+    if (service || !str_eq(host, v->fqdn))
+        return service != NULL;
+    if (subset.n) {
+        map_put(&v->named, subset, v);
+        *version = node_text(map_get(&v->subsets, subset), "labels.version");
+    }
+    return true;
+}
+
+/* ---- new documents ---- */
+
+/* Make a DNS label of the text. From the second attempt on, it ends with that number. */
+static struct str make_name(struct arena *a, struct str text, unsigned attempt)
+{
+    char name[NAME_BYTES];
+    size_t n = MIN(text.n, sizeof(name));
+
+    for (size_t i = 0; i < n; i++)
+        name[i] = isalnum((uint8_t)text.p[i]) ? (char)tolower((uint8_t)text.p[i]) : '-';
+    while (n > 1 && name[n - 1] == '-')
+        n--;
+    return attempt > 1 ? arena_printf(a, "%.*s-%u", (int)n, name, attempt)
+                       : arena_str(a, (struct str){name, n});
+}
+
+struct node *versions_new_document(const struct versions *v, const char *api, const char *kind,
+                                   struct str name, const struct node *others)
+{
+    struct node *document = node_new(v->arena, NODE_MAP);
+    struct map taken = {0};
+    unsigned attempt = 1;
+
+    for (const struct node *n = others->first; n; n = n->next) {
+        if (str_eq(namespace_of(n), v->ns) && str_eq(node_text(n, "kind"), str_from(kind)))
+            map_put(&taken, node_text(n, "metadata.name"), document);
+    }
+    while (map_get(&taken, make_name(v->arena, name, attempt)))
+        attempt++;
+    map_done(&taken);
+    tree_set(v->arena, document, "apiVersion", str_from(api));
+    tree_set(v->arena, document, "kind", str_from(kind));
+    tree_set(v->arena, document, "metadata.name", make_name(v->arena, name, attempt));
+    tree_set(v->arena, document, "metadata.namespace", v->ns);
+    return document;
+}
+
+static void note_change(struct versions *v, struct node *document)
+{
+    map_put(&v->changed,
+            arena_printf(v->arena, "%.*s %.*s/%.*s", STR_ARG(node_text(document, "kind")),
+                         STR_ARG(namespace_of(document)),
+                         STR_ARG(node_text(document, "metadata.name"))),
+            document);
+}
+
+static struct node *add_service(struct versions *v, const struct node *like, struct str version)
+{
+    struct arena *a = v->arena;
+    struct node *s = versions_new_document(
+        v, "v1", "Service", arena_printf(a, "%.*s-%.*s", STR_ARG(v->name), STR_ARG(version)),
+        v->all_services);
+    const struct node *ports = node_path(like, "spec.ports");
+
+    node_set(tree_make(a, s, "spec", NODE_MAP), STR("selector"),
+             with_version(a, own_selector(v), version));
+    if (ports)
+        node_set(node_path(s, "spec"), STR("ports"), node_copy(a, ports));
+    for (const struct node *n = node_first(v->service, "service.ports"); n && !ports; n = n->next) {
+        struct node *port = tree_add(a, s, "spec.ports");
+
+        tree_set(a, port, "name", node_text(n, "name"));
+        tree_set_number(a, port, "port", node_uint(n, "number"));
+        if (node_uint(n, "targetPort"))
+            tree_set_number(a, port, "targetPort", node_uint(n, "targetPort"));
+        tree_set(a, port, "appProtocol", arena_lower(a, node_text(n, "protocol")));
+    }
+    node_append(v->all_services, s);
+    map_put(&v->services, versions_fqdn(v, node_text(s, "metadata.name"), s), s);
+    note_change(v, s);
+    return s;
+}
+
+static const struct node *service_for(struct versions *v, struct str host, struct str version)
+{
+    const struct node *like = map_get(&v->services, host);
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&v->services, &i));) {
+        if (str_eq(node_text(e->value, "spec.selector.version"), version))
+            return e->value;
+    }
+    return add_service(
+        v, like ? like : find_named(v->all_services->first, "metadata.name", v->name), version);
+}
+
+/* A rule in the service's namespace hides those for all namespaces or for several hosts, so it
+ * begins as a copy of the most specific of them. */
+static void require_own_rule(struct versions *v)
+{
+    const struct node *hidden = NULL;
+    struct node *rule;
+    size_t best = 0;
+
+    for (const struct node *r = v->all_rules->first; r; r = r->next) {
+        const struct str host = host_of_rule(v, r);
+        const bool is_near = str_eq(namespace_of(r), v->ns), is_exact = str_eq(host, v->fqdn);
+        const size_t rank = host.n + (is_near ? v->fqdn.n : 0);
+
+        if (node_path(r, "spec.workloadSelector") ||
+            !(is_near || str_eq(namespace_of(r), STR("istio-system"))) ||
+            !(is_exact ||
+              (str_starts(host, STR("*")) && str_ends(v->fqdn, str_sub(host, 1, host.n)))))
+            continue;
+        if (is_near && is_exact)
+            return;
+        hidden = rank > best ? r : hidden;
+        best = MAX(best, rank);
+    }
+    rule = versions_new_document(v, "networking.istio.io/v1", "DestinationRule", v->name,
+                                 v->all_rules);
+    if (hidden)
+        node_set(rule, STR("spec"), node_copy(v->arena, node_path(hidden, "spec")));
+    tree_set(v->arena, rule, "spec.host", v->fqdn);
+    tree_set(v->arena, rule, CREATOR_PATH, STR(CREATOR));
+    node_append(v->all_rules, rule);
+}
+
+/* A rule that an earlier rollout has made must not grow with every release. */
+static void drop_unused_subsets(const struct versions *v, const struct node *rule)
+{
+    const struct node *instances = node_first(v->service, "endpoints.workloads");
+
+    for (struct node *n = node_first(rule, "spec.subsets"); n; n = n->next) {
+        const struct str version = node_text(n, "labels.version");
+
+        if (version.n && !map_get(&v->named, node_text(n, "name")) &&
+            !find_named(instances, "labels.version", version))
+            tree_remove(n);
+    }
+}
+
+/* Callers take the subsets from the rules of one namespace, so each namespace needs it. */
+static void require_subset(struct versions *v, const struct node *subset)
+{
+    const struct str name = node_text(subset, "name");
+    struct map has = {0};
+
+    require_own_rule(v);
+    map_put(&v->named, name, v);
+    for (const struct node *r = v->all_rules->first; r; r = r->next) {
+        if (str_eq(host_of_rule(v, r), v->fqdn) && !node_path(r, "spec.workloadSelector") &&
+            find_named(node_first(r, "spec.subsets"), "name", name))
+            map_put(&has, namespace_of(r), v);
+    }
+    for (struct node *r = v->all_rules->first; r; r = r->next) {
+        const bool is_for_some = node_path(r, "spec.workloadSelector") != NULL;
+
+        if (!str_eq(host_of_rule(v, r), v->fqdn) ||
+            (is_for_some ? find_named(node_first(r, "spec.subsets"), "name", name)
+                         : map_get(&has, namespace_of(r))))
+            continue;
+        if (str_eq(node_text(r, CREATOR_PATH), STR(CREATOR)))
+            drop_unused_subsets(v, r);
+        node_append(tree_make(v->arena, r, "spec.subsets", NODE_LIST), node_copy(v->arena, subset));
+        note_change(v, r);
+        if (!is_for_some)
+            map_put(&has, namespace_of(r), v);
+    }
+    map_done(&has);
+}
+
+static const struct node *subset_for(struct versions *v, struct str name, struct str version)
+{
+    const struct node *like = name.n ? map_get(&v->subsets, name) : NULL;
+    struct node *labels = with_version(v->arena, node_path(like, "labels"), version), *subset;
+    const struct map_entry *e;
+    unsigned attempt = 1;
+
+    for (size_t i = 0; (e = map_each(&v->subsets, &i));) {
+        const struct node *own = node_path(e->value, "labels");
+
+        if (own && node_eq(own, labels))
+            return e->value;
+    }
+    while (map_get(&v->subsets, make_name(v->arena, version, attempt)))
+        attempt++;
+    subset = like ? node_copy(v->arena, like) : node_new(v->arena, NODE_MAP);
+    tree_set(v->arena, subset, "name", make_name(v->arena, version, attempt));
+    tree_put(subset, STR("labels"), labels);
+    map_put(&v->subsets, node_text(subset, "name"), subset);
+    return subset;
+}
+
+void versions_set(struct versions *v, const struct node *route, struct node *destination,
+                  struct str version)
+{
+    const struct str host = host_of(v, route, destination);
+    struct node *to = node_path(destination, "destination");
+    const struct node *found;
+
+    if (to && !map_get(&v->services, host)) {
+        found = subset_for(v, node_text(to, "subset"), version);
+        require_subset(v, found);
+        tree_set(v->arena, to, "subset", node_text(found, "name"));
+        return;
+    }
+    found = service_for(v, host, version);
+    if (to && !str_eq(namespace_of(route), v->ns))
+        tree_set(v->arena, to, "host", versions_fqdn(v, node_text(found, "metadata.name"), found));
+    else
+        tree_set(v->arena, to ? to : destination, to ? "host" : "name",
+                 node_text(found, "metadata.name"));
+}

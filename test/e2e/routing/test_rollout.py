@@ -1,0 +1,151 @@
+"""weft rollout, with two versions under load. step_test.c has the statistics, and plan_test.c the forms of routes."""
+
+import json
+import signal
+
+import pytest
+from conftest import APP
+from mesh import Mesh, binary, wait_until
+
+WEB = "http://web:8080/"
+ROUTE = "/v1/namespaces/default/virtualservice/web"
+API = "/v1/services/default/web/rollout"
+VERSIONS = ("--from", "v1", "--to", "v2")
+SHORT = (*VERSIONS, "--steps", "50,100", "--each", "2s", "--min-calls", "3", "--max-p95", "1m")
+HTTP_ROUTE = """
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: web}
+spec:
+  parentRefs: [{group: "", kind: Service, name: web}]
+  rules: [{backendRefs: [{name: web, port: 8080}]}]
+"""
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    with Mesh() as m:
+        m.server()
+        m.host("one").service("web", 8080, protocol="http", version="v1").app("v1", 8080, APP, NAME="v1")
+        m["one"].service("db", 5432, protocol="tcp", version="v1").join()
+        m.host("two").service("web", 8080, protocol="http", version="v2").app("v2", 8080, APP, NAME="v2").join()
+        m.wait_apps(m.host("shop").join(), WEB, "v1", "v2")
+        yield m
+
+
+@pytest.fixture
+def m(mesh):
+    yield mesh
+    mesh.delete("httproute", "web")
+    mesh.clear()
+
+
+def rollout(m, *flags, url=WEB):
+    load = m["shop"].load(url, threads=1)
+    done = m.control.weft("rollout", "web", *flags, seconds=180)
+    load.stop()
+    return done
+
+
+def serving(m):
+    return {a.headers["x-app"] for a in m["shop"].many(WEB, 30)}
+
+
+def notes(m):
+    return [note for note in m.api("GET", "/v1/status")[1]["notes"] if "rollout" in note]
+
+
+def start(m):
+    """A step that lasts until something happens."""
+    process = m.control.start("rollout", binary(), "rollout", "web", *VERSIONS, "--steps", "50", "--each", "1h")
+    wait_until("the step is in force", lambda: notes(m) and serving(m) == {"v1", "v2"})
+    return process
+
+
+def test_a_good_version_is_promoted_and_a_hold_goes_back(m):
+    done = rollout(m, *SHORT, "--max-failures", "2%", "--check", "echo checked $WEFT_PERCENT")
+    assert done.returncode == 0 and "rule 1: web/v2=100" in done.stdout, done.stdout + done.stderr
+    assert done.stderr.split() == ["checked", "50", "checked", "100"]
+    assert serving(m) == {"v2"} and not notes(m)
+    assert "has all calls already" in m.control.weft("rollout", "web", *VERSIONS).stdout
+    assert m.control.weft("rollout", "web", "--hold", "v1", "-n", "default").returncode == 0
+    assert serving(m) == {"v1"}
+    done = rollout(m, *SHORT, "--route", "web", "--check", "false")
+    assert done.returncode == 9 and serving(m) == {"v1"}
+
+
+def test_an_editors_failing_version_of_an_httproute_is_taken_back_by_the_api(m):
+    created = m.control.weft("operator", "create", "ci", "--role", "edit", "--namespace", "default", "-o", "json")
+    editor = {"authorization": "Bearer " + json.loads(created.stdout)["token"]}
+    assert m.api("POST", API, {"hold": "v1"}, editor)[1]["state"] == "held"
+    m.clear()
+    m.apply(HTTP_ROUTE)
+    load = m["shop"].load(WEB + "at/v2/status/500", threads=1)
+    body = {"from": "v1", "to": "v2", "steps": "50,100", "each": "3s", "minCalls": 3}
+    status, answer = m.api("POST", API, body, editor)
+    load.stop()
+    assert status == 424 and "v2 fails 100.0% of calls, and v1 0.0%" in answer["reason"], answer
+    assert [step["percent"] for step in answer["steps"]] == [50]
+    assert answer["rules"][0]["weights"] == "web-v1=1" and serving(m) == {"v1"}
+
+
+def test_without_calls_nothing_passes(m):
+    done = m.control.weft("rollout", "web", *VERSIONS, "--each", "1s", "-o", "json")
+    assert done.returncode == 8 and json.loads(done.stdout)["state"] == "taken back"
+
+
+def test_bad_input_changes_nothing(m):
+    before = m.revision()
+    for code, text, *words in (
+        (4, "no healthy instance with the version v3", "web", "--from", "v1", "--to", "v3"),
+        (4, "no healthy instance with the version v0", "web", "--from", "v0", "--to", "v2"),
+        (4, "no requests to count", "db", *VERSIONS),
+        (7, "no route or rule named", "web", *VERSIONS, "--route", "none"),
+        (7, "none", "none", *VERSIONS),
+        (2, "same version", "web", "--from", "v1", "--to", "v1"),
+        (2, "rising percentages", "web", *VERSIONS, "--steps", "50,5"),
+        (2, "percentage", "web", *VERSIONS, "--max-failures", "0.01"),
+        (2, "--hold", "web", *VERSIONS, "--hold", "v1"),
+        (2, "--abort", "web", *VERSIONS, "--abort"),
+        (3, "absent.sock", "web", *VERSIONS, "--socket", "absent.sock"),
+        (7, "elsewhere", "web", *VERSIONS, "--context", "elsewhere"),
+    ):
+        done = m.control.weft("rollout", *words)
+        assert done.returncode == code and text in done.stderr, (words, done.stderr)
+    assert m.revision() == before
+
+
+def test_a_signal_takes_it_back(m):
+    assert start(m).stop(signal.SIGTERM) == 1
+    assert serving(m) == {"v1"} and not notes(m)
+
+
+def test_a_version_that_loses_its_instance_is_taken_back(m):
+    process = start(m)
+    assert m.control.weft("host", "drain", "two", "--force").returncode == 0
+    wait_until("the command ends", lambda: not process.alive())
+    assert m.control.weft("host", "undrain", "two").returncode == 0
+    wait_until("it is back", lambda: m.control.weft("rollout", "web", "--hold", "v2").returncode == 0)
+    assert process.stop() == 10 and not notes(m)
+
+
+def test_a_second_rollout_is_refused_and_the_first_stops_at_a_change(m):
+    process = start(m)
+    assert m.control.weft("rollout", "web", *VERSIONS).returncode == 5
+    assert m.control.weft("rollout", "web", "--abort").returncode == 0
+    after = m.revision()
+    wait_until("the command ends", lambda: not process.alive())
+    assert process.stop() == 5 and m.revision() == after and serving(m) == {"v1"}
+
+
+def test_the_server_takes_back_the_step_of_a_killed_command_after_its_own_restart(m):
+    start(m).kill()
+    route = m.api("GET", ROUTE)[1]
+    annotations = route["metadata"]["annotations"]
+    annotations["weft/rollout"] = json.dumps(json.loads(annotations["weft/rollout"]) | {"seconds": 2})
+    route["spec"]["http"][0]["timeout"] = "7s"
+    assert m.api("PUT", ROUTE, route)[0] == 200
+    m.server_process.kill()
+    m.start_server()
+    wait_until("the step is taken back", lambda: not notes(m) and serving(m) == {"v1"}, 90)
+    assert m.api("GET", ROUTE)[1]["spec"]["http"][0]["timeout"] == "7s"
