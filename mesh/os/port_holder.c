@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "mesh/base/map.h"
 #include "mesh/base/str.h"
 #include "mesh/os/account.h"
 #include "mesh/os/log.h"
@@ -47,45 +48,73 @@ static bool find_socket(const struct addr *at, struct sockdiag_socket *out)
     return search.is_found;
 }
 
-static bool has_socket(int process, const char *socket)
+static void want_socket(struct map *wanted, unsigned long inode, int *process)
 {
-    char path[300], target[64];
+    char link[64];
+
+    (void)snprintf(link, sizeof(link), "socket:[%lu]", inode);
+    map_put(wanted, str_from(link), process);
+}
+
+/* `wanted` leads from the link of a socket to the place for its process. systemd keeps a copy of
+ * the sockets that it has passed on, so those of process 1 stay wanted. */
+static void search_process(int process, struct map *wanted)
+{
+    char path[64], link[64];
     const struct dirent *e;
     DIR *fds;
-    bool found = false;
 
     (void)snprintf(path, sizeof(path), "/proc/%d/fd", process);
     fds = opendir(path);
-    while (fds && !found && (e = readdir(fds))) {
-        ssize_t n = readlinkat(dirfd(fds), e->d_name, target, sizeof(target) - 1);
+    while (fds && wanted->count > 0 && (e = readdir(fds))) {
+        const ssize_t n = readlinkat(dirfd(fds), e->d_name, link, sizeof(link));
+        const struct str key = {link, n > 0 ? (size_t)n : 0};
+        int *place = process == 1 ? map_get(wanted, key) : map_del(wanted, key);
 
-        target[n > 0 ? n : 0] = '\0';
-        found = strcmp(target, socket) == 0;
+        if (place)
+            *place = process;
     }
     if (fds)
         (void)closedir(fds);
-    return found;
 }
 
-/* Returns 0 if the process is hidden. systemd keeps a copy of the sockets that it has passed on, so
- * process 1 counts only if no other has the socket. */
-static int find_process(unsigned long inode)
+/* The place for a hidden process stays as it is. */
+static void search_processes(struct map *wanted)
 {
     DIR *all = opendir("/proc");
     const struct dirent *e;
-    char socket[64];
-    int process = 0;
 
-    (void)snprintf(socket, sizeof(socket), "socket:[%lu]", inode);
-    while (all && process <= 1 && (e = readdir(all))) {
+    while (all && wanted->count > 0 && (e = readdir(all))) {
         uint64_t id;
 
-        if (str_uint(str_from(e->d_name), 1, INT32_MAX, &id) && has_socket((int)id, socket))
-            process = (int)id;
+        if (str_uint(str_from(e->d_name), 1, INT32_MAX, &id))
+            search_process((int)id, wanted);
     }
     if (all)
         (void)closedir(all);
+}
+
+/* Returns 0 if the process is hidden. */
+static int find_process(unsigned long inode)
+{
+    struct map wanted = {0};
+    int process = 0;
+
+    want_socket(&wanted, inode, &process);
+    search_processes(&wanted);
+    map_done(&wanted);
     return process;
+}
+
+static bool is_own_socket(unsigned long inode)
+{
+    struct map wanted = {0};
+    int process = 0;
+
+    want_socket(&wanted, inode, &process);
+    search_process(getpid(), &wanted);
+    map_done(&wanted);
+    return process != 0;
 }
 
 static void find_name(int process, char name[64])
@@ -153,14 +182,13 @@ static void match_other_program(const struct sockdiag_socket *s, void *arg)
 {
     struct port_holder_search *search = arg;
     const struct addr *wanted = search->wanted;
-    char socket[64], name[64], own[64];
+    char name[64], own[64];
     int process;
 
     if (search->is_found || s->local.port != wanted->port || s->uid != geteuid() ||
         !(addr_eq(&s->local, wanted) || (addr_is_any(&s->local) && addr_is_any(wanted))))
         return;
-    (void)snprintf(socket, sizeof(socket), "socket:[%lu]", (unsigned long)s->inode);
-    process = has_socket(getpid(), socket) ? 0 : find_process(s->inode);
+    process = is_own_socket(s->inode) ? 0 : find_process(s->inode);
     if (process <= 1) /* systemd may keep our sockets */
         return;
     find_name(process, name);
@@ -214,6 +242,7 @@ static void find_unit(int process, char unit[256])
 struct listing {
     struct port_listener *out;
     size_t room, count;
+    struct map wanted; /* for search_processes */
 };
 
 static void add_listener(const struct sockdiag_socket *s, void *arg)
@@ -224,17 +253,22 @@ static void add_listener(const struct sockdiag_socket *s, void *arg)
     if (list->count++ >= list->room)
         return;
     l = &list->out[list->count - 1];
-    *l = (struct port_listener){.at = s->local, .process = find_process(s->inode)};
-    if (l->process) {
-        find_name(l->process, l->program);
-        find_unit(l->process, l->unit);
-    }
+    *l = (struct port_listener){.at = s->local};
+    want_socket(&list->wanted, s->inode, &l->process);
 }
 
 size_t port_listeners(struct port_listener *out, size_t room)
 {
-    struct listing list = {out, room, 0};
+    struct listing list = {.out = out, .room = room};
 
     list_listeners(add_listener, &list);
+    search_processes(&list.wanted);
+    map_done(&list.wanted);
+    for (size_t i = 0; i < MIN(list.count, room); i++) {
+        if (out[i].process) {
+            find_name(out[i].process, out[i].program);
+            find_unit(out[i].process, out[i].unit);
+        }
+    }
     return list.count;
 }

@@ -286,7 +286,8 @@ int discover_run(const struct args *a)
     }
     all = mem_array(LISTENERS_MAX, sizeof(*all));
     buf_init(&names, LIMIT_API_BODY_BYTES);
-    count = MIN(port_listeners(all, LISTENERS_MAX), LISTENERS_MAX);
+    count = port_listeners(all, LISTENERS_MAX);
+    count = MIN(count, LISTENERS_MAX);
     qsort(all, count, sizeof(*all), compare_listeners);
     if (output_is_json(a)) {
         w = output_begin(&o);

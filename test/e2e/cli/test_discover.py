@@ -1,8 +1,9 @@
 """What `weft service discover` proposes for the sockets of a host. test_proposals.py tries that on real programs."""
 
 import json
+import re
 
-from mesh import PYTHON, Mesh, wait_until
+from mesh import PYTHON, Mesh, binary, wait_until
 
 # A program's name, its sockets, and the proposals as (name, port, address, protocol).
 CASES = [
@@ -39,7 +40,11 @@ def test_each_lasting_port_is_proposed_once():
         found = {(item["name"], item["port"], item.get("address"), item.get("protocol")) for item in items}
         assert found == {proposal for _, _, proposals in CASES for proposal in proposals}
 
-        text = m.lan.weft("service", "discover").stdout
+        traced = m.lan.run("strace", "-e", "trace=openat", binary(), "service", "discover")
+        searched = re.findall(r'"/proc/\d+/fd"', traced.stderr)
+        assert len(searched) == len(set(searched)) >= len(programs), "each process is searched once"
+
+        text = traced.stdout
         assert text.count("lets other hosts call it") == 1 and "call it too.\n[service private]" in text
         (m.lan.config / "services.d" / "all.ini").write_text(text)
         assert m.lan.weft("service", "check").stdout.startswith(f"{len(items)} services")
