@@ -8,44 +8,22 @@
 #include "mesh/base/map.h"
 #include "mesh/base/str.h"
 #include "mesh/os/account.h"
+#include "mesh/os/listening.h"
 #include "mesh/os/log.h"
 #include "mesh/os/sockdiag.h"
 
-/* Without access to the socket table, no socket seems to listen. */
-static void list_listeners(sockdiag_fn *each, void *arg)
-{
-    struct sockdiag d = {0};
-    struct err err;
-
-    if (sockdiag_list(&d, SOCKDIAG_STATE(LISTEN), each, arg, &err))
-        log_debug("cannot list the listening sockets: %s", err.text);
-    sockdiag_close(&d);
-}
-
-struct port_holder_search {
-    const struct addr *wanted;
-    struct sockdiag_socket *out;
-    bool is_found;
-};
-
-static void match_address(const struct sockdiag_socket *s, void *arg)
-{
-    struct port_holder_search *search = arg;
-    const struct addr *wanted = search->wanted;
-
-    if (search->is_found || s->local.port != wanted->port)
-        return;
-    search->is_found = addr_eq(&s->local, wanted) || addr_is_any(&s->local) || addr_is_any(wanted);
-    *search->out = *s;
-}
-
 /* Find the first listener that would keep another socket from binding to `at`. */
-static bool find_socket(const struct addr *at, struct sockdiag_socket *out)
+static const struct sockdiag_socket *find_socket(struct listening *l, const struct addr *at)
 {
-    struct port_holder_search search = {at, out, false};
+    const struct multimap_list sockets = listening_at(l, at->port);
 
-    list_listeners(match_address, &search);
-    return search.is_found;
+    for (size_t i = 0; i < sockets.count; i++) {
+        const struct sockdiag_socket *s = sockets.items[i];
+
+        if (addr_eq(&s->local, at) || addr_is_any(&s->local) || addr_is_any(at))
+            return s;
+    }
+    return NULL;
 }
 
 static void want_socket(struct map *wanted, unsigned long inode, int *process)
@@ -171,51 +149,50 @@ static void print_account(unsigned uid, struct buf *out)
         buf_printf(out, "a program of the user %u", uid);
 }
 
-bool port_is_open(const struct addr *at)
+bool port_is_open(struct listening *l, const struct addr *at)
 {
-    struct sockdiag_socket s;
-
-    return find_socket(at, &s);
+    return find_socket(l, at) != NULL;
 }
 
-static void match_other_program(const struct sockdiag_socket *s, void *arg)
+static bool is_of_other_program(const struct sockdiag_socket *s, const struct addr *at)
 {
-    struct port_holder_search *search = arg;
-    const struct addr *wanted = search->wanted;
     char name[64], own[64];
     int process;
 
-    if (search->is_found || s->local.port != wanted->port || s->uid != geteuid() ||
-        !(addr_eq(&s->local, wanted) || (addr_is_any(&s->local) && addr_is_any(wanted))))
-        return;
+    if (s->uid != geteuid() ||
+        !(addr_eq(&s->local, at) || (addr_is_any(&s->local) && addr_is_any(at))))
+        return false;
     process = is_own_socket(s->inode) ? 0 : find_process(s->inode);
     if (process <= 1) /* systemd may keep our sockets */
-        return;
+        return false;
     find_name(process, name);
     find_name(getpid(), own);
-    search->is_found = *name && strcmp(name, own) != 0;
+    return *name && strcmp(name, own) != 0;
 }
 
 bool port_is_shared(const struct addr *at)
 {
-    struct port_holder_search search = {.wanted = at};
+    struct listening l = {0};
+    const struct multimap_list sockets = listening_at(&l, at->port);
+    bool is_shared = false;
 
-    list_listeners(match_other_program, &search);
-    return search.is_found;
+    for (size_t i = 0; i < sockets.count && !is_shared; i++)
+        is_shared = is_of_other_program(sockets.items[i], at);
+    listening_done(&l);
+    return is_shared;
 }
 
 void port_holder(const struct addr *at, struct buf *out)
 {
-    struct sockdiag_socket s;
-    int process;
+    struct listening l = {0};
+    const struct sockdiag_socket *s = find_socket(&l, at);
+    const int process = s ? find_process(s->inode) : 0;
 
-    if (!find_socket(at, &s))
-        return;
-    process = find_process(s.inode);
     if (process)
         print_process(process, out);
-    else if (!print_unit(s.cgroup_id, out))
-        print_account(s.uid, out);
+    else if (s && !print_unit(s->cgroup_id, out))
+        print_account(s->uid, out);
+    listening_done(&l);
 }
 
 /* The unit is the last part of "0::/system.slice/web.service/more" that ends in ".service". */
@@ -260,8 +237,12 @@ static void add_listener(const struct sockdiag_socket *s, void *arg)
 size_t port_listeners(struct port_listener *out, size_t room)
 {
     struct listing list = {.out = out, .room = room};
+    struct sockdiag table = {0};
+    struct err err;
 
-    list_listeners(add_listener, &list);
+    if (sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), add_listener, &list, &err))
+        log_debug("cannot list the listening sockets: %s", err.text);
+    sockdiag_close(&table);
     search_processes(&list.wanted);
     map_done(&list.wanted);
     for (size_t i = 0; i < MIN(list.count, room); i++) {

@@ -4,11 +4,13 @@
 #include "mesh/base/addr.h"
 #include "mesh/base/buf.h"
 
+struct listening;
+
 /* Append "nginx (process 312)", or nothing if no socket listens. For a hidden process, append
  * "nginx.service" or "a program of the user www-data". This reads the descriptors of all processes,
  * so it is slow. */
 void port_holder(const struct addr *at, struct buf *out);
-bool port_is_open(const struct addr *at); /* does any program listen there? */
+bool port_is_open(struct listening *l, const struct addr *at); /* does any program listen there? */
 /* Does another program of this account listen at `at`, or at all addresses like `at`? If it has set
  * SO_REUSEPORT, a bind succeeds and takes its connections. */
 bool port_is_shared(const struct addr *at);

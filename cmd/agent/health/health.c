@@ -38,6 +38,11 @@
 #define JITTER               10   /* percent, in both directions */
 #define CLOSE_GAP_MS         1000 /* for a withdrawal to reach callers, who then connect again */
 
+/* Each publication costs as much as the host has services. After so many, the changes of each gap
+ * are published together. */
+#define PUBLISH_BURST  8
+#define PUBLISH_GAP_MS 100
+
 #define IN_USE "unchecked" /* the stored state of a service that callers use without a result */
 
 static const char *const state_names[] = {"starting", "healthy", "unhealthy"};
@@ -93,9 +98,14 @@ struct health {
     struct agent_state *agent;
     const struct drains *drains;
     struct watched *first;
+    struct map by_name;                  /* the same */
     const struct check_adapter *adapter; /* NULL: probes are sent as written */
     struct probe_tools tools;
     struct sockdiag sockets;
+    struct task task;
+    struct timer publish_timer;
+    int64_t paced_ms; /* when the allowance of publications is full again */
+    bool has_unpublished;
     bool has_started; /* the services that were there at the start are followed */
 };
 
@@ -408,10 +418,36 @@ static bool keeps_role(const struct watched *w)
 
 /* ---- registration ---- */
 
+static void publish_now(struct health *h)
+{
+    const int64_t now_ms = loop_now_ms(h->agent->loop);
+
+    h->paced_ms = MIN(MAX(h->paced_ms, now_ms) + PUBLISH_GAP_MS,
+                      now_ms + (int64_t)PUBLISH_GAP_MS * PUBLISH_BURST);
+    h->has_unpublished = false;
+    timer_stop(&h->publish_timer);
+    save(h);
+    agent_notify(h->agent, AGENT_OFFER_CHANGED);
+}
+
+static void publish_late(struct task *t, unsigned notes)
+{
+    (void)notes; /* only the timer */
+    publish_now(CONTAINER(t, struct health, task));
+}
+
+/* A role never waits, and neither does the command that brings a heartbeat. */
 static void publish(const struct watched *w)
 {
-    save(w->health);
-    agent_notify(w->health->agent, AGENT_OFFER_CHANGED);
+    struct health *h = w->health;
+    const int64_t due_ms = h->paced_ms - (int64_t)PUBLISH_GAP_MS * (PUBLISH_BURST - 1);
+
+    if (due_ms <= loop_now_ms(h->agent->loop) || has_role(w) || w->check.kind == CHECK_HEARTBEAT) {
+        publish_now(h);
+        return;
+    }
+    h->has_unpublished = true;
+    timer_set(&h->publish_timer, due_ms);
 }
 
 static void report_change(struct watched *w)
@@ -604,12 +640,10 @@ static void run_watched(struct task *t, unsigned notes)
 
 static struct watched *find(const struct health *h, const struct local_service *s)
 {
-    struct watched *w = h ? h->first : NULL;
     struct buf b;
-    struct str name = name_of(s, &b);
+    const struct str name = name_of(s, &b);
+    struct watched *w = h ? map_get(&h->by_name, name) : NULL;
 
-    while (w && !str_eq(w->name, name))
-        w = w->next;
     buf_done(&b);
     return w;
 }
@@ -759,6 +793,7 @@ static void follow(struct health *h, const struct local_service *s)
     w->is_wanted = true;
     w->next = h->first;
     h->first = w; /* the new entry shadows the old one, which is then removed */
+    map_put(&h->by_name, w->name, w);
     timer_in(&w->timer, w->check.kind == CHECK_HEARTBEAT ? w->check.timeout_ms : w->check.delay_ms);
 }
 
@@ -781,6 +816,8 @@ void health_follow(struct health *h)
             continue;
         }
         *at = w->next;
+        if (map_get(&h->by_name, w->name) == w)
+            map_del(&h->by_name, w->name);
         stop(w);
     }
     withdrawals_follow(h->agent->withdrawals);
@@ -1051,7 +1088,7 @@ bool health_is_deciding(const struct health *h)
             loop_wall_ms(h->agent->loop) - w->since_ms < DECIDING_MS)
             return true;
     }
-    return false;
+    return h && h->has_unpublished;
 }
 
 const struct probe_tools *health_tools(const struct health *h)
@@ -1081,6 +1118,8 @@ struct health *health_new(struct agent_state *a, struct drains *drains)
 
     h->agent = a;
     h->drains = drains;
+    task_init(&h->task, a->loop, publish_late);
+    timer_init(&h->publish_timer, &h->task, NOTE_DUE);
     EACH_MODULE (m, a, checks)
         h->adapter = h->adapter ? h->adapter : m->hooks->checks;
     h->tools =
@@ -1097,6 +1136,11 @@ void health_free(struct health *h)
 {
     if (!h)
         return;
+    if (h->has_unpublished && !h->agent->is_replaced)
+        save(h);
+    timer_stop(&h->publish_timer);
+    task_forget(&h->task);
+    map_done(&h->by_name);
     readiness_free(h->agent->readiness);
     withdrawals_free(h->agent->withdrawals);
     h->agent->withdrawals = NULL;

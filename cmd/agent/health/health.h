@@ -34,7 +34,7 @@ void health_follow(struct health *h);
 /* Take the saved states again, after another process may have changed them. */
 void health_reload(struct health *h);
 /* True if the first probes of a new check are in progress, and none has failed except for lack of a
- * role. */
+ * role. Also true while a result waits to be published with others. */
 bool health_is_deciding(const struct health *h);
 /* What other checks need for their probes. It lives as long as `h`, which must not be NULL. */
 const struct probe_tools *health_tools(const struct health *h);

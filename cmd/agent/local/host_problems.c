@@ -27,6 +27,7 @@
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/format/findings.h"
+#include "mesh/os/listening.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
@@ -43,6 +44,7 @@
 
 struct cluster_check {
     const struct agent_parts *agent;
+    struct listening *listening;
     struct problems *problems;
 };
 
@@ -256,19 +258,21 @@ static bool is_deregistered(const struct agent_parts *a, const struct addr *app)
 
 /* Report an application that does not listen now; past failures do not matter. The sockets of
  * containers are not visible here. */
-static void check_application(const struct agent_parts *a, struct problems *p,
-                              const struct cluster *c)
+static void check_application(const struct agent_parts *a, struct listening *listening,
+                              const struct cluster *c, struct problems *p)
 {
     char at[ADDR_TEXT_MAX];
 
-    if (is_of_this_host(a, &c->local) && !is_deregistered(a, &c->local) && !port_is_open(&c->local))
+    if (is_of_this_host(a, &c->local) && !is_deregistered(a, &c->local) &&
+        !port_is_open(listening, &c->local))
         problems_note(p,
                       "nothing listens at %s, where service %.*s is called: start the application",
                       addr_format(&c->local, at), STR_ARG(c->service_name));
 }
 
 /* The snapshot has the application's address, which a Sidecar may have changed. */
-static void check_addresses(const struct agent_parts *a, struct problems *p)
+static void check_addresses(const struct agent_parts *a, struct listening *listening,
+                            struct problems *p)
 {
     const struct snapshot *rules = a->state->snapshot;
 
@@ -281,7 +285,7 @@ static void check_addresses(const struct agent_parts *a, struct problems *p)
         if (!c || c->local_socket.n || !is_of_this_host(a, &c->local))
             continue;
         s.app = c->local;
-        app_address_check(&s, a->state->settings.state_dir,
+        app_address_check(listening, &s, a->state->settings.state_dir,
                           !l->is_bound && !c->keeps_destination && !listener_refuses_callers(l), p);
     }
 }
@@ -305,7 +309,7 @@ static void check_cluster(void *arg, const struct cluster_health *h)
     struct problems *p = check->problems;
 
     if (h->cluster->kind == CLUSTER_LOCAL)
-        check_application(check->agent, p, h->cluster);
+        check_application(check->agent, check->listening, h->cluster, p);
     else if (bad > 0)
         problems_note(p,
                       "%zu of %zu endpoints of %.*s are used last or not at all, for calls to them "
@@ -324,9 +328,10 @@ static void check_cluster(void *arg, const struct cluster_health *h)
                       STR_ARG(check->agent->state->self.host), STR_ARG(service));
 }
 
-static void check_endpoints(const struct agent_parts *a, struct problems *p)
+static void check_endpoints(const struct agent_parts *a, struct listening *listening,
+                            struct problems *p)
 {
-    proxy_health(a->state->proxy, check_cluster, &(struct cluster_check){a, p});
+    proxy_health(a->state->proxy, check_cluster, &(struct cluster_check){a, listening, p});
 }
 
 /* The other warnings are about how a document is written, and weft apply has shown them. */
@@ -351,6 +356,8 @@ void host_problems_set_warnings(struct agent_parts *a, const struct findings *f)
 
 void host_problems(const struct agent_parts *a, struct problems *p)
 {
+    struct listening listening = {0};
+
     ports_problems(a->ports, p);
     check_capture(a, p);
     if (a->state->capture)
@@ -387,12 +394,13 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     health_problems(a->health, p);
     drains_problems(a->drains, p);
     default_caller_problems(a->state->default_caller, p);
-    check_addresses(a, p);
+    check_addresses(a, &listening, p);
     moves_problems(a->state->moves, p);
-    check_endpoints(a, p);
+    check_endpoints(a, &listening, p);
     state_dir_problems(a->state->files, p);
     problems_add_all(p, &a->warnings);
     problems_add_raised(p);
+    listening_done(&listening);
 }
 
 void problems_write(const struct agent_parts *a, struct json_writer *w)

@@ -1,6 +1,7 @@
 #include "cmd/agent/ports/app_address.h"
 
 #include "cmd/agent/host/added.h"
+#include "mesh/os/listening.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
@@ -9,59 +10,52 @@
 #define REMEDY  "set address = %s for the service %s, or let the program listen on all addresses"
 
 struct listener_search {
-    const struct addr *called;
     struct addr found; /* family 0: none */
     bool is_reached, is_at_all;
 };
 
-static void note_listener(const struct sockdiag_socket *s, void *arg)
+/* Finds none if the sockets cannot be listed. */
+static struct listener_search find_listeners(struct listening *l, const struct addr *called)
 {
-    struct listener_search *search = arg;
+    const struct multimap_list sockets = listening_at(l, called->port);
+    struct listener_search search = {0};
 
-    if (s->local.port != search->called->port)
-        return;
-    search->is_at_all |= addr_is_any(&s->local);
-    if (addr_is_any(&s->local) || addr_same_ip(&s->local, search->called))
-        search->is_reached = true;
-    else if (search->found.family != 4 || !addr_is_loopback(&search->found))
-        search->found = s->local;
+    for (size_t i = 0; !l->err.code && i < sockets.count; i++) {
+        const struct sockdiag_socket *s = sockets.items[i];
+
+        search.is_at_all |= addr_is_any(&s->local);
+        if (addr_is_any(&s->local) || addr_same_ip(&s->local, called))
+            search.is_reached = true;
+        else if (search.found.family != 4 || !addr_is_loopback(&search.found))
+            search.found = s->local;
+    }
+    return search;
 }
 
-static int find_listeners(struct listener_search *search)
+bool app_address_is_loopback(struct listening *l, const struct local_service *s)
 {
-    struct sockdiag table = {0};
-    struct err ignored;
-    const int rc = sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, search, &ignored);
+    const struct listener_search search = find_listeners(l, &s->app);
 
-    sockdiag_close(&table);
-    return rc;
+    return !search.is_reached && addr_is_loopback(&search.found);
 }
 
-bool app_address_is_loopback(const struct local_service *s)
+void app_address_check(struct listening *l, const struct local_service *s, const char *state_dir,
+                       bool relays_all, struct problems *p)
 {
-    struct listener_search search = {.called = &s->app};
-
-    return find_listeners(&search) == 0 && !search.is_reached && addr_is_loopback(&search.found);
-}
-
-void app_address_check(const struct local_service *s, const char *state_dir, bool relays_all,
-                       struct problems *p)
-{
-    struct listener_search search = {.called = &s->app};
+    struct listener_search search;
     char ip[ADDR_TEXT_MAX];
     const char *where;
-    int rc;
 
     if (s->is_gateway)
         return;
-    rc = find_listeners(&search);
-    if (rc == 0 && relays_all && search.is_reached && !search.is_at_all)
+    search = find_listeners(l, &s->app);
+    if (relays_all && search.is_reached && !search.is_at_all)
         problems_add(p, PROBLEM_NOTE_SETTINGS,
                      "the program of service %.*s/%.*s listens only at %s, but the agent offers "
                      "its port %u at all addresses of this host, also to non-members unless the "
                      "mode is STRICT or a policy refuses them",
                      STR_ARG(s->ns), STR_ARG(s->name), addr_format_ip(&s->app, ip), s->port);
-    if (rc || search.is_reached || !search.found.family)
+    if (search.is_reached || !search.found.family)
         return;
     addr_format_ip(&search.found, ip);
     where = added_has(state_dir, s) ? "by repeating weft service add on its host" : "in services.d";

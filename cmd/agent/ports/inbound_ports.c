@@ -4,6 +4,7 @@
 #include "cmd/agent/ports/inbound_decision.h"
 #include "cmd/agent/ports/ssh_ports.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/listening.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
@@ -96,20 +97,35 @@ struct inbound_ports_search {
     void *arg;
 };
 
+/* Can other hosts reach a socket at this address, which is not the agent's? */
+static bool is_exposed(const struct snapshot *snapshot, const struct addr *at)
+{
+    if (addr_is_loopback(at))
+        return false;
+    for (size_t i = 0; i < snapshot->listener_count; i++) {
+        const struct listener *l = snapshot->listeners[i];
+
+        if (l->is_bound && l->at.port == at->port &&
+            (addr_eq(&l->at, at) || (addr_is_any(&l->at) && addr_is_any(at))))
+            return false;
+    }
+    return true;
+}
+
 static void note_listener(const struct sockdiag_socket *s, void *arg)
 {
     const struct inbound_ports_search *search = arg;
 
-    if (addr_is_loopback(&s->local))
-        return;
-    for (size_t i = 0; i < search->snapshot->listener_count; i++) {
-        const struct listener *l = search->snapshot->listeners[i];
+    if (is_exposed(search->snapshot, &s->local))
+        search->found(search->arg, &s->local);
+}
 
-        if (l->is_bound && l->at.port == s->local.port &&
-            (addr_eq(&l->at, &s->local) || (addr_is_any(&l->at) && addr_is_any(&s->local))))
-            return;
-    }
-    search->found(search->arg, &s->local);
+static void note_unknown(const struct err *err)
+{
+    problem_raise_on(STR("listeners"), PROBLEM_NOTE,
+                     "it is unknown whether callers can reach an application past its "
+                     "policies: %s; check with ss -ltn that it listens on 127.0.0.1 only",
+                     err->text);
 }
 
 bool inbound_ports_find_listeners(const struct agent_state *a, inbound_listener_fn *found,
@@ -121,34 +137,39 @@ bool inbound_ports_find_listeners(const struct agent_state *a, inbound_listener_
     const int rc = sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, &search, &err);
 
     if (rc)
-        problem_raise_on(STR("listeners"), PROBLEM_NOTE,
-                         "it is unknown whether callers can reach an application past its "
-                         "policies: %s; check with ss -ltn that it listens on 127.0.0.1 only",
-                         err.text);
+        note_unknown(&err);
     sockdiag_close(&table);
     return rc == 0;
 }
 
-static void keep_if_at_port(void *arg, const struct addr *at)
+static struct addr find_exposed(const struct agent_state *a, struct listening *listening,
+                                uint16_t port)
 {
-    struct addr *wanted = arg;
+    const struct multimap_list sockets = listening_at(listening, port);
+    struct addr found = {.port = port};
 
-    if (at->port == wanted->port)
-        *wanted = *at;
+    if (listening->err.code)
+        note_unknown(&listening->err);
+    for (size_t i = 0; i < sockets.count; i++) {
+        const struct sockdiag_socket *s = sockets.items[i];
+
+        if (is_exposed(a->snapshot, &s->local))
+            found = s->local;
+    }
+    return found;
 }
 
 struct addr inbound_port_listener(const struct agent_state *a, uint16_t port)
 {
-    struct addr found = {.port = port};
+    struct listening listening = {0};
+    const struct addr found = find_exposed(a, &listening, port);
 
-    (void)inbound_ports_find_listeners(a, keep_if_at_port, &found); /* it has raised a note */
+    listening_done(&listening);
     return found;
 }
 
-static void check_application(const struct agent_state *a, const struct local_service *s,
-                              struct problems *p)
+static void check_application(const struct local_service *s, struct addr found, struct problems *p)
 {
-    struct addr found = inbound_port_listener(a, s->app.port);
     char at[ADDR_TEXT_MAX];
 
     if (found.family)
@@ -169,10 +190,8 @@ static bool is_protected(const struct capture_inbound *ports, size_t count, uint
     return false;
 }
 
-static void check_backend(const struct agent_state *a, const struct backend_port *b,
-                          struct problems *p)
+static void check_backend(const struct backend_port *b, struct addr found, struct problems *p)
 {
-    const struct addr found = inbound_port_listener(a, b->port);
     char at[ADDR_TEXT_MAX];
 
     if (found.family)
@@ -189,6 +208,7 @@ void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports 
 {
     const struct inbound_facts f = facts_of(a);
     struct capture_inbound *ports = NULL;
+    struct listening listening = {0};
     struct backend_ports backends;
     size_t count = 0;
 
@@ -200,13 +220,15 @@ void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports 
         const struct inbound_service s = describe(a, ssh, &a->local.services[i]);
 
         if (inbound_decide_exposed(&f, &s, ports, count))
-            check_application(a, s.service, p);
+            check_application(s.service, find_exposed(a, &listening, s.service->app.port), p);
     }
     backends = backend_ports_list(a);
     for (size_t i = 0; i < backends.count; i++) {
         if (!is_protected(ports, count, backends.items[i].port))
-            check_backend(a, &backends.items[i], p);
+            check_backend(&backends.items[i], find_exposed(a, &listening, backends.items[i].port),
+                          p);
     }
+    listening_done(&listening);
     mem_free(backends.items);
     mem_free(ports);
 }

@@ -13,6 +13,7 @@
 #include "cmd/host/doctor/doctor.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/file.h"
+#include "mesh/os/listening.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
@@ -102,10 +103,13 @@ void doctor_confinement(struct doctor *d)
 
 static bool check_port(struct doctor *d, const struct addr *at, const char *key)
 {
+    struct listening listening = {0};
+    const bool is_taken = at->family != 0 && port_is_open(&listening, at);
     char text[ADDR_TEXT_MAX];
     struct buf holder;
 
-    if (at->family == 0 || !port_is_open(at))
+    listening_done(&listening);
+    if (!is_taken)
         return true;
     buf_init(&holder, 1024);
     port_holder(at, &holder);
@@ -308,6 +312,7 @@ static void check_applications(struct doctor *d)
 {
     const struct agent_settings *s = &d->settings;
     struct addr own = s->address;
+    struct listening listening = {0};
     char at[ADDR_TEXT_MAX];
     struct local_set local;
     struct findings f;
@@ -320,13 +325,15 @@ static void check_applications(struct doctor *d)
         const struct local_service *one = &local.services[i];
 
         if (one->is_gateway || !(addr_is_loopback(&one->app) || local_address_exists(&one->app)) ||
-            port_is_open(&one->app) || (one->finds_address && app_address_is_loopback(one)))
+            port_is_open(&listening, &one->app) ||
+            (one->finds_address && app_address_is_loopback(&listening, one)))
             continue;
         doctor_report(d, DOCTOR_WARNING, "application",
                       "nothing listens at %s, where service %.*s/%.*s is called",
                       addr_format(&one->app, at), STR_ARG(one->ns), STR_ARG(one->name));
         doctor_remedy(d, "start the application, unless a container's published port leads to it");
     }
+    listening_done(&listening);
 }
 
 /* A server may answer and still give the agent no session. */

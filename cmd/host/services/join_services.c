@@ -9,6 +9,7 @@
 #include "cmd/host/services/identity_file.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
+#include "mesh/os/listening.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/service_name.h"
@@ -307,6 +308,7 @@ void join_services_warn(const struct join_services *s, const char *state_dir)
 {
     struct agent_member member = {0};
     struct addr own = some_host;
+    struct listening listening = {0};
     struct problems found = {0};
     struct err unknown;
 
@@ -321,8 +323,8 @@ void join_services_warn(const struct join_services *s, const char *state_dir)
             service.app = own;
         /* The agent finds a program on loopback by itself. */
         if (!addr_is_loopback(&service.app) &&
-            !(service.finds_address && app_address_is_loopback(&service)))
-            app_address_check(&service, state_dir,
+            !(service.finds_address && app_address_is_loopback(&listening, &service)))
+            app_address_check(&listening, &service, state_dir,
                               agent_captures_port(&service) && !addr_same_ip(&service.app, &own),
                               &found);
     }
@@ -331,5 +333,6 @@ void join_services_warn(const struct join_services *s, const char *state_dir)
     for (size_t i = 0; i < found.notes.count; i++)
         printf("  note       %.*s\n", STR_ARG(found.notes.items[i]));
     problems_done(&found);
+    listening_done(&listening);
     agent_member_done(&member);
 }

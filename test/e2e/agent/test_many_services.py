@@ -1,6 +1,9 @@
 """An agent in a mesh of many services, of which it calls one: they are packed, and kept in a file of their own."""
 
 import json
+import re
+import signal
+import time
 
 import pytest
 from conftest import APP
@@ -121,3 +124,33 @@ def test_a_long_list_of_documents_can_be_applied_again(m, form):
     listed = m.control.weft("get", "virtualservice", "-o", form).stdout
     done = m.apply_raw(listed, f"listed.{form}")
     assert done.returncode == 0 and done.stdout.count("unchanged") >= COUNT - 1 and m.revision() == revision, done
+
+
+OWN = 60
+LISTEN = f"""
+import signal, socket
+held = [socket.create_server(("0.0.0.0", 9000 + i), backlog=4096) for i in range({OWN})]
+signal.pause()
+"""
+
+
+def test_own_services_that_fail_together_share_the_work(m):
+    host = m.host("apps").app("all", 9000 + OWN - 1, "-c", LISTEN)
+    for i in range(OWN):
+        host.service(f"own-{i}", 9000 + i, check="tcp", check_interval="1s", check_timeout="30s")
+    host.join().settle()
+    calls = "trace=socket,/^rename,/^epoll_p?wait"
+    trace = host.start("strace", "strace", "-e", calls, "-p", host.agent.pid, end=signal.SIGKILL)
+    wait_until("the trace has begun", lambda: "epoll_" in trace.text())
+
+    began = time.monotonic()
+    host.apps["all"].stop()
+    saved = host.state / "agent" / "health.json"
+    wait_until("all are unhealthy", lambda: saved.read_text().count('"unhealthy"') == OWN)
+    text = trace.text()
+    allowed = 10 + (time.monotonic() - began) / 0.1
+    trace.stop()
+
+    assert 0 < text.count('health.json"') <= allowed
+    longest_turn = max(turn.count("NETLINK_SOCK_DIAG") for turn in re.split(r"epoll_p?wait", text))
+    assert 0 < longest_turn < OWN

@@ -4,7 +4,17 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "mesh/os/listening.h"
 #include "test/test.h"
+
+static bool is_open(const struct addr *at)
+{
+    struct listening l = {0};
+    const bool is = port_is_open(&l, at);
+
+    listening_done(&l);
+    return is;
+}
 
 TEST(a_listener_is_found_by_its_address_until_it_closes)
 {
@@ -18,12 +28,12 @@ TEST(a_listener_is_found_by_its_address_until_it_closes)
     CHECK_INT(bind(fd, (struct sockaddr *)&sa, size), 0);
     CHECK_INT(getsockname(fd, (struct sockaddr *)&sa, &size), 0);
     CHECK(addr_from_sockaddr((struct sockaddr *)&sa, &at));
-    CHECK(!port_is_open(&at));
+    CHECK(!is_open(&at));
     CHECK_INT(listen(fd, 1), 0);
     any.port = at.port;
     other = at;
     other.ip[3]++;
-    CHECK(port_is_open(&at) && port_is_open(&any) && !port_is_open(&other));
+    CHECK(is_open(&at) && is_open(&any) && !is_open(&other));
     CHECK(port_listeners(NULL, 0) > 0);
     buf_init(&name, 100);
     port_holder(&at, &name);
@@ -31,5 +41,5 @@ TEST(a_listener_is_found_by_its_address_until_it_closes)
     CHECK_STR(buf_str(&name), want);
     buf_done(&name);
     close(fd);
-    CHECK(!port_is_open(&at));
+    CHECK(!is_open(&at));
 }
