@@ -76,6 +76,7 @@ struct envoy {
     int64_t drain_from_ms, drain_by_ms;
     bool lacks_revocations; /* its list is cut */
     bool is_changed;        /* `rollout` has not seen `config` yet */
+    bool is_reusable;       /* only the catalog has changed since `config` was made */
     bool has_former_issuer; /* `config` has roots or certificates of before the CA's last change */
     struct map refused_logs, refused_routes; /* for envoy_input */
     char ticket_key[ENVOY_TICKET_KEY_BYTES];

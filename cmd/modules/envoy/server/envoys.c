@@ -67,7 +67,7 @@ struct envoys {
 
 static void drop_config(struct envoy *e)
 {
-    e->has_config = false;
+    e->has_config = e->is_reusable = false;
     envoy_config_done(&e->config);
     envoy_rollout_done(&e->rollout);
     map_done(&e->refused_logs);
@@ -89,7 +89,7 @@ void envoy_follow_hold(struct envoy *e)
 static void fail(struct envoy *e, int64_t retry_ms)
 {
     log_error("%s gets no new configuration, trying again: %s", e->label, e->failure.text);
-    e->is_preparing = false;
+    e->is_preparing = e->is_reusable = false;
     timer_in(&e->renew_timer, retry_ms);
     task_wake(&e->task, NOTE_POLLS);
 }
@@ -233,6 +233,8 @@ static int make_config(struct envoy *e, struct envoy_config *out, struct err *er
         envoy_revocations_fill(&e->all->revocations, s, &in, err))
         return -1;
     in.record = e->record.text;
+    in.previous = e->is_reusable ? &e->config : NULL;
+    e->is_reusable = true;
     e->lacks_revocations = e->all->revocations.is_cut;
     arena_init(&a);
     envoy_fill_self(s, registry_host(s->registry, e->host_id), &e->node, &e->registration, &a,
@@ -282,6 +284,7 @@ static void reconfigure(struct envoy *e)
         return;
     }
     if (e->is_preparing) {
+        e->is_reusable = false;
         envoy_config_done(&config);
         return;
     }
@@ -311,7 +314,7 @@ static void reconfigure(struct envoy *e)
         envoy_update(e);
 }
 
-void envoy_reconfigure_soon(struct envoy *e)
+static void enqueue(struct envoy *e)
 {
     struct envoys *all = e->all;
 
@@ -319,6 +322,12 @@ void envoy_reconfigure_soon(struct envoy *e)
         return;
     list_push(&all->waiting, &e->waiting);
     timer_in(&all->timer, 0);
+}
+
+void envoy_reconfigure_soon(struct envoy *e)
+{
+    e->is_reusable = false;
+    enqueue(e);
 }
 
 static void run_all(struct task *t, unsigned notes)
@@ -404,6 +413,7 @@ static int read_node(struct envoy *e, struct str metadata, struct envoy_source s
         (struct envoy_source){source.api, arena_str(&a, source.directory), source.has_drain_zone};
     arena_done(&e->arena);
     e->arena = a;
+    e->is_reusable = false;
     cancel_registration(e);
     map_done(&e->subscriptions);
     return 0;
@@ -693,9 +703,10 @@ static void follow(struct envoys *all, const struct change_set *touched)
     for (size_t i = 0; (one = map_each(&all->by_host, &i));) {
         struct envoy *e = one->value;
 
-        if (!touched || e->failure.code || e->is_preparing || e->registration.refusal_count ||
-            change_set_affects(touched, &e->config.view.names))
+        if (!touched || e->failure.code || e->is_preparing || e->registration.refusal_count)
             envoy_reconfigure_soon(e);
+        else if (change_set_affects(touched, &e->config.view.names))
+            enqueue(e);
     }
 }
 

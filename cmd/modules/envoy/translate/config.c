@@ -105,26 +105,30 @@ static void stand_in_for_names(struct translator *t, struct map *addresses)
     }
 }
 
+static void make_view(struct translator *t)
+{
+    const struct self *self = t->in->self;
+    const struct viewer viewer = {.ns = self->ns,
+                                  .network = self->network,
+                                  .address = self->address,
+                                  .services = self->services,
+                                  .service_count = self->service_count,
+                                  .subscriptions = t->in->subscriptions};
+
+    catalog_share_view(t->in->catalog, &viewer, t->in->views, &t->out->view);
+    view_list(&t->out->view, &t->resources);
+}
+
 static struct snapshot *compile_view(struct translator *t, struct catalog *catalog)
 {
     struct self self = *t->in->self;
-    const struct viewer viewer = {.ns = self.ns,
-                                  .network = self.network,
-                                  .address = self.address,
-                                  .services = self.services,
-                                  .service_count = self.service_count,
-                                  .subscriptions = t->in->subscriptions};
     struct snapshot *rules = NULL;
-    struct resources resources;
     struct map addresses;
     struct findings f;
 
-    resources_init(&resources);
     map_init(&addresses);
     findings_init(&f, &t->arena);
-    catalog_share_view(t->in->catalog, &viewer, t->in->views, &t->out->view);
-    view_list(&t->out->view, &resources);
-    if (catalog_read(&resources, catalog, &f) == 0) {
+    if (catalog_read(&t->resources, catalog, &f) == 0) {
         stand_in_for_names(t, &addresses);
         self.name_addresses = &addresses;
         self.is_uncaptured = true;
@@ -141,7 +145,6 @@ static struct snapshot *compile_view(struct translator *t, struct catalog *catal
                                       : x->detail);
     }
     map_done(&addresses);
-    resources_done(&resources);
     return rules;
 }
 
@@ -149,20 +152,19 @@ static struct snapshot *compile_view(struct translator *t, struct catalog *catal
  * itself, and the version in use never gets endpoints whose identities it does not accept. */
 static void name_endpoints(struct translator *t, struct str cluster_name, struct node *cluster)
 {
-    struct node *endpoints = map_del(&t->made[XDS_ENDPOINTS], cluster_name);
+    struct cluster *assigned = map_get(&t->assigned, cluster_name);
     const struct msg m = {&t->arena, node_get(cluster, STR("eds_cluster_config"))};
     struct buf text;
     struct str name;
 
-    if (!endpoints)
+    if (!assigned)
         return;
     buf_init(&text, TYPE_BYTES);
     json_write(cluster, 0, &text);
     name = arena_printf(&t->arena, "%.*s#%016llx", STR_ARG(cluster_name),
                         (unsigned long long)xxh64(buf_str(&text), 0));
     buf_done(&text);
-    node_get(endpoints, STR("cluster_name"))->text = name;
-    map_put(&t->made[XDS_ENDPOINTS], name, endpoints);
+    map_put(&t->out->assignments, name, part_ref(assigned));
     msg_text(m, "service_name", name);
     envoy_config_source(msg_at(m, "eds_config"), &t->in->source, XDS_ENDPOINTS, name);
 }
@@ -190,6 +192,15 @@ static bool skip_warming(struct node *cluster)
     return waits != NULL;
 }
 
+static int take_room(struct translator *t, enum xds_type type, const struct buf *text, size_t *room)
+{
+    if (text->failed)
+        return err_set(&t->err, ERR_LIMIT, "its %s are too large: limit what it sees by a Sidecar",
+                       str_cstr(xds_type_name(type)));
+    *room -= text->n;
+    return 0;
+}
+
 static int encode_one(struct translator *t, enum xds_type type, const struct map_entry *e,
                       struct map *out, size_t *room)
 {
@@ -201,11 +212,7 @@ static int encode_one(struct translator *t, enum xds_type type, const struct map
         json_write(e->value, 0, text);
     else if (msg_encode(e->value, message_types[type], text, &t->err))
         return -1;
-    if (text->failed)
-        return err_set(&t->err, ERR_LIMIT, "its %s are too large: limit what it sees by a Sidecar",
-                       str_cstr(xds_type_name(type)));
-    *room -= text->n;
-    return 0;
+    return take_room(t, type, text, room);
 }
 
 static int encode(struct translator *t, enum xds_type type)
@@ -224,13 +231,47 @@ static int encode(struct translator *t, enum xds_type type)
     return 0;
 }
 
-static void translate(struct translator *t)
+static int keep_assignment(struct translator *t, struct str name, size_t *room)
+{
+    const struct buf *former = map_get(&t->in->previous->resources[XDS_ENDPOINTS], name);
+    struct buf *text = MEM_NEW(struct buf);
+
+    assert(former);
+    buf_init(text, *room);
+    buf_add(text, buf_str(former));
+    map_put(&t->out->resources[XDS_ENDPOINTS], name, text);
+    return take_room(t, XDS_ENDPOINTS, text, room);
+}
+
+static void translate_endpoints(struct translator *t, bool has_former_rules)
+{
+    struct map *out = &t->out->resources[XDS_ENDPOINTS];
+    size_t room = TYPE_BYTES;
+    const struct map_entry *e;
+
+    for (size_t i = 0; !t->err.code && (e = map_each(&t->out->assignments, &i));) {
+        const struct cluster *c = e->value;
+        const struct endpoint_set *set =
+            has_former_rules ? map_get(&t->moved, c->name) : c->endpoints;
+        struct msg m;
+
+        if (!set) {
+            (void)keep_assignment(t, e->key, &room); /* t->err has it */
+        } else if (envoy_resource(t, XDS_ENDPOINTS, e->key, &m)) {
+            envoy_assignment(t, m, c, set);
+            (void)encode_one(t, XDS_ENDPOINTS, &(struct map_entry){.key = e->key, .value = m.node},
+                             out, &room); /* likewise */
+        }
+    }
+    map_done(&t->made[XDS_ENDPOINTS]);
+}
+
+static void translate_rules(struct translator *t)
 {
     const struct map_entry *e;
     struct catalog catalog;
     struct snapshot *rules;
 
-    arena_init(&t->arena);
     catalog_init(&catalog);
     t->catalog = &catalog;
     t->rules = rules = compile_view(t, &catalog);
@@ -245,7 +286,7 @@ static void translate(struct translator *t)
         if (rules->telemetry.concurrency)
             envoy_note(t, STR("Envoy does not get the concurrency of a ProxyConfig; start it with "
                               "--concurrency"));
-        if (t->in->source.api == ENVOY_REST && t->made[XDS_ENDPOINTS].count > MANY_POLLS)
+        if (t->in->source.api == ENVOY_REST && t->assigned.count > MANY_POLLS)
             envoy_note(t, STR("Envoy polls for each of many clusters, and may lose calls during a "
                               "change; use weft envoy-bootstrap --api grpc, or a Sidecar"));
     }
@@ -256,9 +297,29 @@ static void translate(struct translator *t)
     }
     map_done(&t->host_names);
     map_done(&t->open_clusters);
+    map_done(&t->assigned);
     snapshot_unref(rules);
     catalog_done(&catalog);
     t->catalog = NULL;
+}
+
+static void translate(struct translator *t)
+{
+    const struct map_entry *e;
+    bool has_former_rules;
+
+    arena_init(&t->arena);
+    resources_init(&t->resources);
+    make_view(t);
+    has_former_rules = envoy_reuse_rules(t);
+    if (!has_former_rules)
+        translate_rules(t);
+    if (!t->is_incomplete)
+        translate_endpoints(t, has_former_rules);
+    for (size_t i = 0; (e = map_each(&t->moved, &i));)
+        part_unref(e->value);
+    map_done(&t->moved);
+    resources_done(&t->resources);
     arena_done(&t->arena);
 }
 
@@ -271,6 +332,7 @@ int envoy_config_make(const struct envoy_input *in, struct envoy_config *out, st
         struct translator t = {.in = in, .out = &config};
 
         view_init(&config.view);
+        resources_init(&config.endpoints);
         translate(&t);
         if (!t.is_incomplete && !t.err.code) {
             *out = config;
@@ -317,6 +379,12 @@ void envoy_resources_done(struct map *resources)
 
 void envoy_config_done(struct envoy_config *c)
 {
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&c->assignments, &i));)
+        part_unref(e->value);
+    map_done(&c->assignments);
+    resources_done(&c->endpoints);
     for (enum xds_type type = 0; type < XDS_TYPES; type++)
         envoy_resources_done(&c->resources[type]);
     envoy_resources_done(&c->respelled);

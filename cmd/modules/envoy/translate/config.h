@@ -56,6 +56,9 @@ struct envoy_input {
     size_t revoked_holder_count;
     const struct envoy_revocation *revocations;
     size_t revocation_count;
+    /* The configuration whose unchanged parts are reused. NULL if there is none, or if the node,
+     * the source, a refusal, a certificate or the list of people may have changed since. */
+    const struct envoy_config *previous;
     struct str record; /* of the previous configuration, or empty */
     bool drains_due;   /* Envoy has that one, so its due chains are drained now */
     int64_t now_ms;    /* of the wall clock */
@@ -83,6 +86,11 @@ struct envoy_config {
     bool lists_people;       /* make it again when that list changes */
     bool takes_access;       /* from a chain of the previous record */
     bool has_due_drain;      /* make it again with `drains_due`, once Envoy has it */
+
+    /* for the next configuration (reuse.c) */
+    uint64_t inputs;
+    struct resources endpoints; /* those of `view` */
+    struct map assignments;     /* name of a ClusterLoadAssignment -> a reference to its cluster */
 };
 
 int envoy_config_make(const struct envoy_input *in, struct envoy_config *out,

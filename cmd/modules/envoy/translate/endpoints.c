@@ -51,9 +51,9 @@ static void fill_endpoint(const struct translator *t, struct msg m, const struct
 
 /* Localities have been turned into priorities and shares by the compiler; Envoy gets one locality
  * for each pair of these. */
-static void fill_assignment(struct translator *t, struct msg m, const struct cluster *c)
+void envoy_assignment(struct translator *t, struct msg m, const struct cluster *c,
+                      const struct endpoint_set *set)
 {
-    const struct endpoint_set *set = c->endpoints;
     const struct endpoint **sorted =
         ARENA_ARRAY(&t->arena, set->count + 1, const struct endpoint *);
     uint64_t total = 0, priority = 0;
@@ -98,11 +98,10 @@ void envoy_endpoints(struct translator *t, struct msg cluster, const struct clus
         msg_bool(m, "respect_dns_ttl", true);
         msg_bool(cluster, ENVOY_WAITS_FOR_DNS, true);
         msg_text(cluster, "load_assignment.cluster_name", c->name);
-        fill_assignment(t, msg_at(cluster, "load_assignment"), c);
+        envoy_assignment(t, msg_at(cluster, "load_assignment"), c, set);
         return;
     }
     msg_word(cluster, "type", "EDS");
     msg_at(cluster, "eds_cluster_config"); /* config.c fills it when the cluster is complete */
-    if (envoy_resource(t, XDS_ENDPOINTS, c->name, &m))
-        fill_assignment(t, m, c);
+    map_put(&t->assigned, c->name, map_get(&t->rules->by_cluster, set->cluster));
 }

@@ -43,7 +43,8 @@ struct drains {
 
 struct translator {
     const struct envoy_input *in;
-    const struct catalog *catalog; /* the host's view */
+    struct resources resources;    /* the host's view */
+    const struct catalog *catalog; /* the same, decoded */
     const struct snapshot *rules;
     const struct listener *listener; /* the one that is being translated */
     /* Of its connection manager, by name: the keys of envoy_reading, what the route table has for
@@ -57,6 +58,8 @@ struct translator {
     /* bytes of a placeholder address -> struct workload *, whose name Envoy resolves */
     struct map host_names;
     struct map open_clusters; /* by name: a route for all hosts passes any Host header to them */
+    struct map assigned;      /* name of a cluster of type EDS -> its struct cluster * in `rules` */
+    struct map moved;         /* name of such a struct cluster -> its new struct endpoint_set * */
     struct drains drains;
     struct envoy_config *out;
     bool is_incomplete; /* a subscription was added, so all is done again */
@@ -71,6 +74,12 @@ bool envoy_resource(struct translator *t, enum xds_type type, struct str name, s
 void envoy_problem(struct translator *t, const char *fmt, ...) PRINTF_LIKE(2, 3);
 void envoy_note(struct translator *t, struct str text); /* a difference that needs no operator */
 void envoy_need(struct translator *t, struct str service_key); /* empty is fine */
+
+/* ---- reuse.c ---- */
+
+/* Take all but the endpoints from the previous configuration, if its inputs were the same. Then
+ * `moved` has the endpoints that have changed. */
+bool envoy_reuse_rules(struct translator *t);
 
 /* ---- common.c: small messages, each written into `m` ---- */
 
@@ -249,6 +258,13 @@ static inline bool envoy_avoids_by_default(const struct cluster *c)
 /* The failed connections in a row after which an endpoint is ejected; 0: it never is. */
 uint32_t envoy_failures_to_eject(const struct cluster *c);
 void envoy_endpoints(struct translator *t, struct msg cluster, const struct cluster *c);
+void envoy_assignment(struct translator *t, struct msg m, const struct cluster *c,
+                      const struct endpoint_set *set);
+/* Must a handshake fail if the application does, so that another endpoint is tried? See tls.c. */
+static inline bool envoy_awaits_application(const struct cluster *c, const struct endpoint_set *set)
+{
+    return c->protocol != APP_HTTP && set && set->count > 1;
+}
 
 /* tls.c: each fills a TransportSocket. */
 void envoy_server_tls(struct translator *t, struct msg socket, const struct listener *l,

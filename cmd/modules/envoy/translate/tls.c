@@ -221,7 +221,7 @@ static struct str caller_identity(const struct translator *t)
  * 4.1.4). The hybrid group cannot be offered, because its key would always be sent. */
 static void await_application(struct msg common, const struct cluster *c)
 {
-    if (c->protocol != APP_HTTP && c->endpoints && c->endpoints->count > 1)
+    if (envoy_awaits_application(c, c->endpoints))
         add_words(common, "tls_params.ecdh_curves[]", STR("P-256 X25519"));
 }
 

@@ -1,0 +1,222 @@
+/* A configuration that reuses parts of the previous one equals one that is made from nothing. */
+#include "cmd/modules/envoy/translate/config.h"
+
+#include "mesh/base/random.h"
+#include "test/unit/fixtures/catalog_world.h"
+
+#define STEPS 400
+
+#define OUTSIDE(resolution, endpoints)                                                             \
+    ENTRY("outside", "  hosts: [api.example]\n  ports: [{number: 80, name: http, protocol: HTTP}]" \
+                     "\n  resolution: " resolution "\n  endpoints: [" endpoints "]\n")
+#define RATINGS_RULE(more) RULE("DestinationRule", "ratings", "shop", "{host: ratings, " more "}")
+#define SHARED_LIMIT                                                                               \
+    "---\napiVersion: weft/v1\nkind: RateLimit\nmetadata: {name: all, namespace: shop}\n"          \
+    "spec: {selector: {matchLabels: {app: reviews}},\n"                                            \
+    "  limits: [{name: all, requests: 90, scope: service}]}\n"
+
+enum { FORMS = 4, INSTANCES = 7 };
+enum { OF_ENTRY, OF_RULE, OF_LIMIT, DOCUMENTS };
+enum { ADDRESS, ACCOUNT, STATE, WEIGHT, VERSION, FACTS };
+
+static const char *const documents[DOCUMENTS][FORMS] = {
+    [OF_ENTRY] = {OUTSIDE("STATIC", "{address: 10.9.0.1}"),
+                  OUTSIDE("STATIC", "{address: 10.9.0.2}, {address: 10.9.0.3}"),
+                  OUTSIDE("DNS", "{address: a.example}"), OUTSIDE("DNS", "{address: b.example}")},
+    [OF_RULE] = {"", RATINGS_RULE("subsets: [{name: v1, labels: {version: v1}}]"),
+                 RATINGS_RULE("trafficPolicy: {loadBalancer: {simple: RANDOM}}"),
+                 RATINGS_RULE("trafficPolicy: {proxyProtocol: {version: V1}}")},
+    [OF_LIMIT] = {"", SHARED_LIMIT, SHARED_LIMIT, SHARED_LIMIT},
+};
+
+/* The Envoy stands before the first. */
+static const char *const services[INSTANCES] = {"reviews", "reviews", "ratings", "ratings",
+                                                "ratings", "db",      "db"};
+
+struct state {
+    uint8_t documents[DOCUMENTS];
+    uint8_t instances[INSTANCES][FACTS];
+    uint8_t roots, ticket_key, serials, host;
+};
+
+struct run {
+    struct state state;
+    enum envoy_api api;
+    struct map subscriptions;
+    struct envoy_config config;
+    unsigned certified; /* by each translation of the rules */
+};
+
+static int certify(void *arg, struct str identity, struct str *chain, struct str *key,
+                   struct err *err)
+{
+    (void)err; /* it cannot fail */
+    ((struct run *)arg)->certified++;
+    *chain = *key = identity;
+    return 0;
+}
+
+static void add_instance(struct world *w, size_t i, const uint8_t *facts)
+{
+    const char *name = services[i];
+    struct registered *r = &w->rows[i];
+
+    registered(w, "shop", name, arena_printf(&w->arena, "10.0.%u.%zu", facts[ADDRESS], i + 1).p, 80,
+               9080, arena_printf(&w->arena, "app=%s,version=v%u", name, facts[VERSION] % 2u).p);
+    r->host_id = r->host = arena_printf(&w->arena, "vm%zu", i);
+    r->weight = facts[WEIGHT] + 1u;
+    r->is_last_resort = facts[STATE] == 2;
+    if (facts[STATE] == 3)
+        r->service.withdrawn = STR(WITHDRAWN_UNHEALTHY);
+    if (facts[ACCOUNT] == 3 && i > 0)
+        r->service.account = STR("other");
+    if (strcmp(name, "db") == 0)
+        r->service.protocol = STR("tcp");
+}
+
+static struct self self_of(struct world *w, const struct state *s)
+{
+    static const struct local_listener listeners[] = {
+        {STR_INIT("http"), {.family = 4, .ip = {127, 0, 0, 1}, .port = 7000}, {0}, 0},
+        {STR_INIT("db"), {.family = 4, .ip = {127, 0, 0, 1}, .port = 7001}, STR_INIT("db"), 0},
+    };
+    struct local_service *own = &w->own[0];
+
+    *own = w->rows[0].service;
+    own->key = STR(REVIEWS);
+    own->fqdn = STR("reviews.shop.svc.cluster.local");
+    own->identity = STR("spiffe://td.example/ns/shop/sa/reviews");
+    own->app = (struct addr){.family = 4, .ip = {127, 0, 0, 1}, .port = 8080};
+    own->listen = addr_with_port(w->rows[0].address, own->port);
+    return (struct self){.host_id = w->rows[0].host_id,
+                         .host = arena_printf(&w->arena, "host%u", s->host),
+                         .ns = STR("shop"),
+                         .address = w->rows[0].address,
+                         .identity = STR("spiffe://td.example/ns/shop/sa/host"),
+                         .services = own,
+                         .service_count = 1,
+                         .listeners = listeners,
+                         .listener_count = COUNT(listeners)};
+}
+
+static void check_keys(const struct map *got, const struct map *want)
+{
+    const struct map_entry *e;
+
+    CHECK_INT(got->count, want->count);
+    for (size_t i = 0; (e = map_each(want, &i));)
+        CHECK(map_get(got, e->key));
+}
+
+static void check_same(const struct envoy_config *got, const struct envoy_config *want)
+{
+    CHECK(envoy_config_same(got, want));
+    CHECK(str_eq(got->record, want->record));
+    check_keys(&got->unwarmed, &want->unwarmed);
+    check_keys(&got->idle_filters, &want->idle_filters);
+    check_keys(&got->problems, &want->problems);
+    check_keys(&got->notes, &want->notes);
+    CHECK_INT(got->has_due_drain, want->has_due_drain);
+}
+
+/* Returns whether the rules were translated. */
+static bool follow_world(struct run *r, struct world *w)
+{
+    const struct state *s = &r->state;
+    const struct self self = self_of(w, s);
+    struct envoy_input in = {.catalog = &w->c,
+                             .views = view_cache_new(&w->c, NULL),
+                             .self = &self,
+                             .subscriptions = &r->subscriptions,
+                             .source.api = r->api,
+                             .roots = arena_printf(&w->arena, "roots %u", s->roots),
+                             .ticket_key = arena_printf(&w->arena, "%080u", s->ticket_key),
+                             .revoked_serials = arena_printf(&w->arena, "a%u", s->serials),
+                             .previous = &r->config,
+                             .record = r->config.record,
+                             .drains_due = r->config.has_due_drain,
+                             .certify = certify,
+                             .arg = r};
+    struct envoy_config got, want;
+    struct err err;
+    bool is_translated;
+
+    r->certified = 0;
+    CHECK_INT(envoy_config_make(&in, &got, &err), 0);
+    is_translated = r->certified > 0;
+    in.previous = NULL;
+    CHECK_INT(envoy_config_make(&in, &want, &err), 0);
+    check_same(&got, &want);
+    envoy_config_done(&want);
+    envoy_config_done(&r->config);
+    r->config = got;
+    view_cache_free(in.views);
+    return is_translated;
+}
+
+static bool follow(struct run *r)
+{
+    const uint8_t *form = r->state.documents;
+    struct world w;
+    struct buf yaml;
+    bool is_translated;
+
+    buf_init(&yaml, SIZE_MAX / 2);
+    buf_adds(&yaml, NOTHING);
+    for (size_t i = 0; i < DOCUMENTS; i++)
+        buf_adds(&yaml, documents[i][form[i]]);
+    world_init(&w, buf_str(&yaml).p);
+    for (size_t i = 0; i < INSTANCES; i++)
+        add_instance(&w, i, r->state.instances[i]);
+    build(&w);
+    is_translated = follow_world(r, &w);
+    world_done(&w);
+    buf_done(&yaml);
+    return is_translated;
+}
+
+static void run_done(struct run *r)
+{
+    envoy_config_done(&r->config);
+    map_done(&r->subscriptions);
+}
+
+TEST(a_change_of_endpoints_translates_no_rules)
+{
+    struct run r = {.api = ENVOY_GRPC};
+    uint8_t *ratings = r.state.instances[2];
+
+    CHECK(follow(&r));
+    CHECK(r.config.resources[XDS_ENDPOINTS].count >= 4);
+    r.state.documents[OF_ENTRY] = 1;
+    CHECK(!follow(&r));
+    ratings[ADDRESS] = 1;
+    CHECK(!follow(&r));
+    ratings[STATE] = 3;
+    CHECK(!follow(&r));
+    ratings[STATE] = 0;
+    CHECK(!follow(&r));
+    ratings[ACCOUNT] = 3; /* the cluster has to accept another identity */
+    CHECK(follow(&r));
+    run_done(&r);
+}
+
+TEST(any_change_gives_the_same_result_as_a_new_translation)
+{
+    static const enum envoy_api apis[] = {ENVOY_GRPC, ENVOY_REST};
+    uint64_t seed = 7;
+
+    for (size_t k = 0; k < COUNT(apis); k++) {
+        struct run r = {.api = apis[k]};
+        unsigned reused = 0;
+
+        for (unsigned i = 0; i < STEPS / COUNT(apis); i++) {
+            const size_t at = random_next(&seed) % sizeof(r.state);
+
+            ((uint8_t *)&r.state)[at] = (uint8_t)(random_next(&seed) % FORMS);
+            reused += !follow(&r);
+        }
+        CHECK(reused > STEPS / 8);
+        run_done(&r);
+    }
+}
