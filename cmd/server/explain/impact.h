@@ -35,8 +35,9 @@ struct impact {
     const struct api_caller *reader;     /* only the hosts that it may read are examined */
     const struct peer_query *peer_query; /* of the hosts at other servers; may be NULL */
     const struct peer_query_host *(*find_elsewhere)(const struct peer_query *q, struct str host_id);
-    /* The names of hosts without an agent, or NULL, and the judge of each. A module sets both. */
+    /* The names of hosts without an agent, or NULL, and their judges. A module sets all three. */
     const struct node *agentless;
+    bool (*may_drain)(struct server_state *s, const struct change_result *r); /* on any host */
     bool (*would_drain)(const struct server_state *s, const struct registry_host *h,
                         const struct catalog *const catalogs[2], struct view_cache *const views[2]);
     struct node *drained; /* the result: those of them that drain listeners */

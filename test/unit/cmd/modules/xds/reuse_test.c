@@ -220,3 +220,32 @@ TEST(any_change_gives_the_same_result_as_a_new_translation)
         run_done(&r);
     }
 }
+
+static uint64_t sum_of_listeners(const struct run *r)
+{
+    const struct map_entry *e;
+    uint64_t sum = 0;
+
+    for (size_t i = 0; (e = map_each(&r->config.resources[XDS_LISTENER], &i));)
+        sum += str_hash(buf_str(e->value));
+    return sum;
+}
+
+/* envoy_change_may_drain relies on it. */
+TEST(without_a_shared_limit_no_change_of_endpoints_drains)
+{
+    struct run r = {.api = ENVOY_REST};
+    uint64_t seed = 11, listeners;
+
+    (void)follow(&r);
+    listeners = sum_of_listeners(&r);
+    for (unsigned i = 0; i < STEPS / 8; i++) {
+        uint8_t *facts = r.state.instances[1 + random_next(&seed) % (INSTANCES - 1)];
+
+        facts[i % FACTS] = (uint8_t)(random_next(&seed) % FORMS);
+        r.state.documents[OF_ENTRY] = (uint8_t)(i % FORMS);
+        (void)follow(&r);
+        CHECK(sum_of_listeners(&r) == listeners && !r.config.takes_access);
+    }
+    run_done(&r);
+}
