@@ -494,7 +494,8 @@ static void begin(struct impact *m, struct server_state *s, const struct change 
         return;
     }
     list_hosts(m, s, x->arena);
-    m->next_agentless = m->agentless ? m->agentless->first : NULL;
+    if (m->agentless && m->agentless->first && m->may_drain(s, r))
+        m->next_agentless = m->agentless->first;
     list_calls(m, s, items, x->arena);
     m->sides = ARENA_ARRAY(x->arena, SIDES, struct forecast_side);
 }

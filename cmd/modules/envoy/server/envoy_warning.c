@@ -1,4 +1,5 @@
 /* What a command says about hosts with Envoy when it takes access away. */
+#include "cmd/modules/envoy/server/envoy_changes.h"
 #include "cmd/modules/envoy/server/envoys.h"
 
 #include "cmd/server/api/call/api_call.h"
@@ -71,6 +72,7 @@ int envoy_warning_of_change(const struct server_apply *q)
     if (q->step == SERVER_APPLY_QUEUED) {
         m->agentless = x->findings.errors ? NULL : list_hosts(q->call, x->arena);
         m->would_drain = envoy_would_drain;
+        m->may_drain = envoy_change_may_drain;
     } else if (q->step == SERVER_APPLY_EXAMINED && m->drained->count > 0) {
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
                      "Envoy on %.*s drains the listeners from which this change takes access away, "
