@@ -35,6 +35,8 @@ static const struct {
     {"DELETE /v1/sites/{site}", EDITORS},
     {"PUT /v1/services/{ns}/{name}/callers/{caller}", EDITORS},
     {"DELETE /v1/services/{ns}/{name}/callers/{caller}", EDITORS},
+    {"POST /v1/services/{ns}/{name}/rollout", EDITORS},
+    {"DELETE /v1/services/{ns}/{name}/rollout", EDITORS},
     {"PUT /v1/namespaces/{ns}/{kind}/{name}", EDITORS},
     {"DELETE /v1/namespaces/{ns}/{kind}/{name}", EDITORS},
     {"DELETE /v1/{kind}", EDITORS},
