@@ -10,7 +10,7 @@ import subprocess
 import pytest
 from conftest import APP
 from link import Link
-from mesh import NETNS_ETC, PORT, binary, skip_without, wait_until
+from mesh import NETNS_ETC, PORT, Mesh, binary, skip_without, wait_until
 
 
 @pytest.fixture
@@ -226,16 +226,17 @@ def test_no_server_there(empty, host):
     assert done.returncode == 3
 
 
-def test_a_join_waits_for_a_server_that_is_away(empty, host):
-    token = empty.token()
-    empty.server_process.stop()
-    try:
+def test_a_join_waits_for_a_server_that_is_away():
+    """The shared server would await the hosts of other tests, which have just joined and run no agent."""
+    with Mesh() as mesh:
+        mesh.server()
+        host, token = mesh.host("early"), mesh.token()
+        mesh.server_process.stop()
         join = host.start("join", binary(), "join", "--name", host.name, token)
         wait_until("it waits", lambda: "waiting" in join.text())
-    finally:
-        empty.start_server()
-    wait_until("it ends", lambda: not join.alive())
-    assert join.popen.returncode == 0 and "joined." in join.text(), join.text()
+        mesh.start_server()
+        wait_until("it ends", lambda: not join.alive())
+        assert join.popen.returncode == 0 and "joined." in join.text(), join.text()
 
 
 def test_tokens_are_listed_without_their_secrets(empty, host):
