@@ -37,6 +37,11 @@ def calling_agents(scenario: Scenario) -> set[str]:
     return callers & set(WORKLOADS)
 
 
+def denies_by_route(scenario: Scenario) -> bool:
+    """weft refuses such a route while it remembers callers by address, also those of earlier scenarios."""
+    return any('"directResponse": {"status": 403' in json.dumps(d["spec"]) for d in scenario.documents)
+
+
 def provokes_failures(scenario: Scenario) -> bool:
     """True if applications are told to fail, or if ports stop taking the mutual TLS of connections that are open."""
     if any(d["kind"] == "PeerAuthentication" and "DISABLE" in str(d["spec"]) for d in scenario.documents):
@@ -131,6 +136,8 @@ class Weft(Rig):
         if restarted:
             for process in [self[name].agent for name in restarted] + [self.server_process]:
                 process.kill()
+            if restarted >= set(WORKLOADS):  # nobody is left to report earlier calls
+                (self.control.state / "server/traffic").unlink(missing_ok=True)
             self.start_server()
             for name in restarted:
                 self.log_starts[name] = len(self[name].agent.text())
@@ -149,6 +156,8 @@ class Weft(Rig):
 
     def play(self, scenario: Scenario) -> list[Json]:
         agents, logging = calling_agents(scenario), scenario.logging_hosts
+        if denies_by_route(scenario):
+            self.disturbed = set(WORKLOADS)
         self.reset(self.disturbed | logging | (agents if provokes_failures(scenario) else set()), logging)
         self.disturbed = logging
         refusal = self.use(scenario.documents)
