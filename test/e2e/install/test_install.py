@@ -173,7 +173,7 @@ def commands():
         if m and not line.strip().startswith(("control#", "host#")):
             name = m[1]
             help_text = weft(*name.split(), "--help")
-            found[name] = set(re.findall(r"^  (?:-\w|  )[, ] --([a-z-]+)", help_text, re.M))
+            found[name] = set(re.findall(r"^  (?:-\w|  )[, ] --([a-z0-9-]+)", help_text, re.M))
     assert len(found) > 10 and "file" in found["apply"] and "uses" in found["token create"]
     return found
 
@@ -191,7 +191,7 @@ def test_a_page_for_every_command_with_every_flag(tmp_path):
     for name, flags in known.items():
         text = run("mandoc", "-Tutf8", tmp_path / f"weft-{name.replace(' ', '-')}.1").stdout
         plain = re.sub(r".\x08", "", text)
-        assert not flags - set(re.findall(r"--([a-z-]+)", plain)), name
+        assert not flags - set(re.findall(r"--([a-z0-9-]+)", plain)), name
         assert f"weft-{name.replace(' ', '-')}(1)" in re.sub(r".\x08", "", run("mandoc", "-Tutf8", tmp_path / "weft.1").stdout)
     done = run(binary(), "man", "weft-nothing.1")
     assert (done.returncode, done.stdout) == (7, "") and "weft-nothing.1" in done.stderr
