@@ -137,7 +137,7 @@ class Weft(Rig):
             for process in [self[name].agent for name in restarted] + [self.server_process]:
                 process.kill()
             if restarted >= set(WORKLOADS):  # nobody is left to report earlier calls
-                (self.control.state / "server/traffic").unlink(missing_ok=True)
+                (self.control.state / "traffic").unlink(missing_ok=True)
             self.start_server()
             for name in restarted:
                 self.log_starts[name] = len(self[name].agent.text())
