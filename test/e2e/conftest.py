@@ -22,17 +22,13 @@ import openapi  # noqa: E402
 import plain_app  # noqa: E402
 import refusals  # noqa: E402
 from failures import Failures  # noqa: E402
-from mesh import APP, BACKENDS, ON_ENVOY, Mesh, adapters, binary  # noqa: E402
+from mesh import APP, BACKENDS, ON_ENVOY, Mesh, adapters, binary, lacks_modules  # noqa: E402
 
 IS_LONG = "CHECK_LONG" in os.environ
 
 # The user's proxy is for downloads alone. Hosts have an environment of their own, but some tests call from this process.
 DIRECT = ["localhost,127.0.0.1,::1,.test", os.environ.get("no_proxy"), os.environ.get("NO_PROXY")]
 os.environ["no_proxy"] = os.environ["NO_PROXY"] = ",".join(filter(None, DIRECT))
-
-
-def lacks_modules():
-    return binary().endswith("-core/weft")
 
 
 def pytest_configure(config):

@@ -80,6 +80,11 @@ def binary():
     return os.environ.get("WEFT_BIN") or str(ROOT / "build" / "release" / "weft")
 
 
+def lacks_modules():
+    """Is it the program of make MODULES=none?"""
+    return binary().endswith("-core/weft")
+
+
 @contextlib.contextmanager
 def making(folder):
     """Test files run side by side, and several may be the first to need this folder."""
@@ -707,6 +712,8 @@ class Mesh:
         for kind in ("virtualservice", "gateway", "destinationrule", "serviceentry", "workloadentry", "peerauthentication", "sidecar",
                      "authorizationpolicy", "requestauthentication", "ratelimit", "telemetry", "trafficextension", "wasmplugin",
                      "proxyconfig", "credential", "meshconfig"):
+            if lacks_modules() and kind in ("trafficextension", "wasmplugin"):
+                continue
             for o in self.api("GET", f"/v1/{kind}")[1]["items"]:
                 self.delete(kind, o["metadata"]["name"], o["metadata"]["namespace"], sync=False)
         self.wait_synced()
