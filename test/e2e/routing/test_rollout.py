@@ -27,6 +27,9 @@ def mesh():
     with Mesh() as m:
         m.server()
         m.host("one").service("web", 8080, protocol="http", version="v1").app("v1", 8080, APP, NAME="v1")
+        m["one"].service("mixed", 8081, protocol="http").service(
+            "mixed", 7082, file="raw", instance="raw", protocol="tcp"
+        )
         m["one"].service("db", 5432, protocol="tcp", version="v1").join()
         m.host("two").service("web", 8080, protocol="http", version="v2").app("v2", 8080, APP, NAME="v2").join()
         m.wait_apps(m.host("shop").join(), WEB, "v1", "v2")
@@ -89,6 +92,14 @@ def test_an_editors_failing_version_of_an_httproute_is_taken_back_by_the_api(m):
     assert answer["rules"][0]["weights"] == "web-v1=1" and serving(m) == {"v1"}
 
 
+def test_an_outage_while_the_old_version_has_no_calls_is_not_blamed_on_the_new_one(m):
+    assert m.control.weft("rollout", "web", "--hold", "v1").returncode == 0
+    m["shop"].many(WEB, 200)
+    done = rollout(m, *VERSIONS, "--steps", "100", "--each", "2s", "--min-calls", "3", url=WEB + "status/500")
+    assert done.returncode == 8 and "both versions fail" in done.stderr, done.stdout + done.stderr
+    assert [line.split()[0] for line in done.stdout.splitlines()[:3]] == ["100%", "going", "50%"]
+
+
 def test_without_calls_nothing_passes(m):
     done = m.control.weft("rollout", "web", *VERSIONS, "--each", "1s", "-o", "json")
     assert done.returncode == 8 and json.loads(done.stdout)["state"] == "taken back"
@@ -100,6 +111,7 @@ def test_bad_input_changes_nothing(m):
         (4, "no healthy instance with the version v3", "web", "--from", "v1", "--to", "v3"),
         (4, "no healthy instance with the version v0", "web", "--from", "v0", "--to", "v2"),
         (4, "no requests to count", "db", *VERSIONS),
+        (4, "connections to port 7082", "mixed", *VERSIONS),
         (7, "no route or rule named", "web", *VERSIONS, "--route", "none"),
         (7, "none", "none", *VERSIONS),
         (2, "same version", "web", "--from", "v1", "--to", "v1"),

@@ -53,7 +53,7 @@ static bool pause_for(const struct api_user *user, int64_t ms)
     return false;
 }
 
-static bool start_check(struct run *r, unsigned percent)
+static int start_check(struct run *r, unsigned percent)
 {
     const char *const argv[] = {"/bin/sh", "-c", args_text(&r->args, "check", ""), NULL};
     struct spawn s = spawn_command(argv);
@@ -67,26 +67,20 @@ static bool start_check(struct run *r, unsigned percent)
     s.in = SPAWN_NULL;
     s.out = STDERR_FILENO;
     s.has_own_group = true;
-    if (spawn_start(&s, &r->check, &err) == 0)
-        return true;
-    tell(&r->args.user, TELL_ERROR, "%s", err.text);
-    r->check = 0;
-    return false;
+    return spawn_start(&s, &r->check, &err) ? tell_failure(&r->args.user, &err) : -1;
 }
 
-static enum rollout_check check(const struct api_user *user, unsigned percent)
+static int check(const struct api_user *user, unsigned percent)
 {
     struct run *r = run_of(user);
     int status;
 
-    if (!args_has(&r->args, "check"))
-        return ROLLOUT_CHECK_PASSED;
-    if (!r->check && !start_check(r, percent))
-        return ROLLOUT_CHECK_FAILED;
+    if (!r->check)
+        return start_check(r, percent);
     if (waitpid(r->check, &status, WNOHANG) != r->check)
-        return ROLLOUT_CHECK_RUNS;
+        return -1;
     r->check = 0;
-    return status == 0 ? ROLLOUT_CHECK_PASSED : ROLLOUT_CHECK_FAILED;
+    return status == 0 ? EXIT_DONE : EXIT_COMMAND_FAILED;
 }
 
 static void show(const struct api_user *user, const struct node *result)
@@ -113,18 +107,19 @@ static const struct node *read_flags(const struct args *a, struct arena *arena)
 /* A second signal of a kind ends the command, and leaves the rest to the server. */
 static int run_rollout(const struct args *a)
 {
-    static const struct rollout_front front = {show, check, is_interrupted};
     static const int signals[] = {SIGINT, SIGTERM};
     const struct sigaction action = {.sa_handler = on_signal,
                                      .sa_flags = (int)(SA_RESTART | SA_RESETHAND)};
     struct rollout_request q = {.service = str_from(a->rest[0]),
                                 .ns = args_text(a, "namespace", "default"),
-                                .aborts = args_has(a, "abort")};
+                                .show = show,
+                                .check = args_has(a, "check") ? check : NULL,
+                                .is_interrupted = is_interrupted};
     struct arena arena;
     struct run *r;
     int code;
 
-    if ((q.aborts &&
+    if ((args_has(a, "abort") &&
          args_refuse(a, "from to hold route steps each max-failures max-p95 min-calls check",
                      "with --abort")) ||
         (args_has(a, "hold") && args_refuse(a, "check", "with --hold")))
@@ -135,8 +130,8 @@ static int run_rollout(const struct args *a)
     r->args = *a;
     r->args.user.pause = pause_for;
     arena_init(&arena);
-    q.options = read_flags(a, &arena);
-    code = rollout_run(&r->args.user, &q, &front);
+    q.options = args_has(a, "abort") ? NULL : read_flags(a, &arena);
+    code = rollout_run(&r->args.user, &q);
     if (r->check)
         spawn_kill(r->check);
     arena_done(&arena);
@@ -175,8 +170,7 @@ static const struct command command = {
     "times --each. If the command is killed, the server takes the step back.\n\n"
     "The exit code is 0 if all steps have passed, and 5 if somebody else has changed a route. The "
     "rollout was taken back with 11 (failures or latency), 10 (no healthy instance), 9 (--check), "
-    "8 "
-    "(it could not be judged) and 1 (interrupted).\n\n"
+    "8 (it could not be judged) and 1 (interrupted).\n\n"
     "  weft rollout web --hold v1\n"
     "  weft rollout web --from v1 --to v2\n"
     "  weft rollout web --from v1 --to v2 --steps 10,50,100 --each 2m --max-p95 300ms\n"

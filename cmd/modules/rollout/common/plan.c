@@ -3,6 +3,15 @@
 #include "cmd/operation/tree.h"
 #include "mesh/kinds/site.h"
 
+struct rule {
+    const struct route_form *form;
+    const struct node *route, *node;
+    struct node *list; /* its destinations */
+};
+
+/* Returns the destinations that the rule has when the edit is taken back; NULL if it is left. */
+typedef const struct node *edit_fn(struct plan *p, const struct rule *r);
+
 /* Does it route the calls of all members to the service? */
 static bool is_mesh_route(const struct versions *v, const struct node *route)
 {
@@ -40,52 +49,94 @@ static void require_mesh_route(const struct versions *v, struct node *routes)
 }
 
 /* A rule of a site that names no version follows the service's own route. */
-static bool leads_to_service(struct versions *v, const struct node *route, const struct node *first)
+static bool is_chosen(const struct plan *p, const struct rule *r)
 {
-    const bool is_site = node_get(node_path(route, "metadata.labels"), STR(SITE_LABEL)) != NULL;
+    const bool is_site = node_get(node_path(r->route, "metadata.labels"), STR(SITE_LABEL)) != NULL;
     struct str version;
-    bool leads = false;
 
-    for (const struct node *n = first; n; n = n->next)
-        leads |= versions_find(v, route, n, &version) &&
-                 (!is_site || first->next || node_path(n, "destination.subset") || version.n);
-    return leads;
+    if (p->name.n && !str_eq(node_text(r->route, "metadata.name"), p->name) &&
+        !str_eq(node_text(r->node, "name"), p->name))
+        return false;
+    for (const struct node *n = r->list ? r->list->first : NULL; n; n = n->next) {
+        if (versions_find(&p->versions, r->route, n, &version) &&
+            (!is_site || r->list->count > 1 || node_path(n, "destination.subset") || version.n))
+            return true;
+    }
+    return false;
 }
 
-/* No subset that a mirror or a rule for connections names may be dropped. */
-static void note_subsets(struct versions *v, const struct node *n)
+static void list_rule(struct plan *p, const struct rule *r, size_t index)
 {
-    if (str_eq(n->key, STR("subset")) && n->text.n)
-        map_put(&v->named, n->text, v);
-    for (n = n->first; n; n = n->next)
-        note_subsets(v, n);
+    struct arena *a = p->versions.arena;
+    struct node *item = node_new(a, NODE_MAP);
+
+    tree_set(a, item, "kind", node_text(r->route, "kind"));
+    tree_set(a, item, "namespace", node_text(r->route, "metadata.namespace"));
+    tree_set(a, item, "name", node_text(r->route, "metadata.name"));
+    tree_set_number(a, item, "rule", index + 1);
+    tree_set(a, item, "weights", weights_describe(r->form, r->node, a));
+    node_append(p->rules, item);
+}
+
+/* Returns the `rules` of its annotation. */
+static struct node *edit_route(struct plan *p, struct node *route, edit_fn *edit)
+{
+    const struct route_form *f = route_form_of(node_text(route, "kind"));
+    struct node *records = node_new(p->versions.arena, NODE_LIST);
+    size_t index = 0;
+
+    for (struct node *n = f ? node_first(route, f->rules) : NULL; n; n = n->next, index++) {
+        const struct rule r = {f, route, n, node_path(n, f->destinations)};
+        const struct node *first;
+
+        if (!is_chosen(p, &r))
+            continue;
+        first = edit(p, &r);
+        if (first)
+            node_append(records, weights_record(f, n, index, first, p->versions.arena));
+        list_rule(p, &r, index);
+    }
+    return records;
+}
+
+static struct node *edit_routes(struct plan *p, edit_fn *edit, const struct node *annotation)
+{
+    struct arena *a = p->versions.arena;
+    struct node *changed = node_new(a, NODE_LIST);
+
+    p->rules = node_new(a, NODE_LIST);
+    for (const struct node *n = p->routes->first; n; n = n->next) {
+        struct node *route = node_copy(a, n), *records = edit_route(p, route, edit);
+
+        if (records->count == 0)
+            continue;
+        weights_annotate(route, annotation, records, a);
+        node_append(changed, route);
+    }
+    return changed;
+}
+
+static const struct node *keep_rule(struct plan *p, const struct rule *r)
+{
+    (void)p;
+    return r->list;
 }
 
 int plan_find(struct plan *p, struct node *routes, struct str name, struct err *err)
 {
-    struct versions *v = &p->versions;
-    struct plan_rule **link = &p->rules;
+    const struct versions *v = &p->versions;
+    struct arena *a = v->arena;
 
     if (name.n == 0)
         require_mesh_route(v, routes);
+    p->name = name;
+    p->routes = node_new(a, NODE_LIST);
+    p->rules = node_new(a, NODE_LIST);
     for (struct node *route = routes->first; route; route = route->next) {
-        const struct route_form *f = route_form_of(node_text(route, "kind"));
-        const bool is_named = name.n == 0 || str_eq(node_text(route, "metadata.name"), name);
-        struct plan_rule **own = link;
-        size_t index = 0;
-
-        for (struct node *r = f ? node_first(route, f->rules) : NULL; r; r = r->next, index++) {
-            if (!leads_to_service(v, route, node_first(r, f->destinations)) ||
-                !(is_named || str_eq(node_text(r, "name"), name)))
-                continue;
-            *link = ARENA_NEW(v->arena, struct plan_rule);
-            **link = (struct plan_rule){.form = f, .route = route, .rule = r, .index = index};
-            link = &(*link)->next;
-        }
-        if (own != link || is_mesh_route(v, route))
-            note_subsets(v, route);
+        if (edit_route(p, route, keep_rule)->count > 0)
+            node_append(p->routes, node_copy(a, route));
     }
-    if (p->rules)
+    if (p->routes->count > 0)
         return 0;
     if (name.n)
         return err_set(err, ERR_MISSING, "no route or rule named %.*s leads to %.*s", STR_ARG(name),
@@ -96,160 +147,97 @@ int plan_find(struct plan *p, struct node *routes, struct str name, struct err *
                    STR_ARG(v->name), STR_ARG(v->name));
 }
 
-/* ---- holding ---- */
-
-/* Do its callers ask for one version, by a header or a parameter? */
-static bool is_asked_for(const struct plan_rule *r, struct str version)
+static const struct node *hold_rule(struct plan *p, const struct rule *r)
 {
-    const struct node *match = node_first(r->rule, r->form->matches);
-
-    return version.n && node_path(r->rule, r->form->destinations)->count == 1 &&
-           (node_first(match, "headers") || node_first(match, "queryParams"));
-}
-
-static void hold_rule(struct versions *v, struct plan_rule *r, struct str held)
-{
-    struct node *list = node_path(r->rule, r->form->destinations), *kept = NULL;
+    struct versions *v = &p->versions;
     struct str version, kept_version = STR_NONE;
+    struct node *kept = NULL;
     uint64_t sum = 0;
 
-    for (struct node *n = list->first; n; n = n->next) {
+    for (struct node *n = r->list->first; n; n = n->next) {
         if (!versions_find(v, r->route, n, &version))
             continue;
         sum += weights_get(r->form, n);
-        if (!kept || str_eq(version, held)) {
+        if (!kept || str_eq(version, p->to)) {
             kept = n;
             kept_version = version;
         }
     }
-    if (!kept || is_asked_for(r, kept_version))
-        return;
-    for (struct node *n = list->first; n; n = n->next) {
+    if (!kept)
+        return NULL;
+    for (struct node *n = r->list->first; n; n = n->next) {
         if (n != kept && versions_find(v, r->route, n, &version))
             tree_remove(n);
     }
-    if (!str_eq(kept_version, held))
-        versions_set(v, r->route, kept, held);
-    tree_put(kept, STR("weight"), list->count > 1 ? node_number(v->arena, (int64_t)sum) : NULL);
-    r->first = list;
+    if (!str_eq(kept_version, p->to))
+        versions_set(v, r->route, kept, p->to);
+    tree_put(kept, STR("weight"), r->list->count > 1 ? node_number(v->arena, (int64_t)sum) : NULL);
+    return r->list;
 }
 
-void plan_hold(struct plan *p, struct str version)
+struct node *plan_hold(struct plan *p, struct str version)
 {
-    for (struct plan_rule *r = p->rules; r; r = r->next)
-        hold_rule(&p->versions, r, version);
+    p->to = version;
+    return edit_routes(p, hold_rule, NULL);
 }
-
-/* ---- steps ---- */
 
 /* A destination for all versions becomes one for the old version, so that taking the rollout back
- * leaves the new one no calls. Returns the number of destinations that have the old version. */
-static size_t start_rule(struct versions *v, struct plan_rule *r, struct str from, struct str to,
-                         bool *has_other)
+ * leaves the new one no calls. */
+static const struct node *step_rule(struct plan *p, const struct rule *r)
 {
-    struct node *list = node_path(r->rule, r->form->destinations);
-    const struct node *old = NULL;
-    size_t count = 0, at = 0;
+    struct versions *v = &p->versions;
+    struct node *from = NULL, *to = NULL, *first;
     struct str version;
 
-    r->to = list->count;
-    for (struct node *n = list->first; n; n = n->next, at++) {
+    for (struct node *n = r->list->first; n; n = n->next) {
         if (!versions_find(v, r->route, n, &version))
             continue;
-        if (str_eq(version, to))
-            r->to = at;
-        if (str_eq(version, to) || weights_get(r->form, n) == 0)
+        to = str_eq(version, p->to) ? n : to;
+        if (n == to || weights_get(r->form, n) == 0)
             continue;
-        *has_other = true;
+        p->has_other = true;
         if (version.n == 0)
-            versions_set(v, r->route, n, from);
-        else if (!str_eq(version, from))
+            versions_set(v, r->route, n, p->from);
+        else if (!str_eq(version, p->from))
             continue;
-        old = n;
-        r->from = at;
-        count++;
+        p->twins_route = from ? node_text(r->route, "metadata.name") : p->twins_route;
+        from = n;
     }
-    r->first = old ? node_copy(v->arena, list) : NULL;
-    if (old && r->to == list->count) {
-        r->added = node_copy(v->arena, old);
-        versions_set(v, r->route, r->added, to);
-        tree_set_number(v->arena, r->added, "weight", 0);
+    first = from ? node_copy(v->arena, r->list) : NULL;
+    if (!from || p->percent == 0)
+        return first;
+    if (!to) {
+        to = node_copy(v->arena, from);
+        versions_set(v, r->route, to, p->to);
+        tree_set_number(v->arena, to, "weight", 0);
+        node_append(r->list, to);
     }
-    return count;
-}
-
-int plan_start(struct plan *p, struct str from, struct str to, bool *is_done, struct err *err)
-{
-    bool has_old = false, has_other = false;
-
-    for (struct plan_rule *r = p->rules; r; r = r->next) {
-        const size_t count = start_rule(&p->versions, r, from, to, &has_other);
-
-        if (count > 1)
-            return err_set(err, ERR_INVALID,
-                           "rule %zu of %s %.*s has several destinations with the version %.*s",
-                           r->index + 1, r->form->kind,
-                           STR_ARG(node_text(r->route, "metadata.name")), STR_ARG(from));
-        has_old |= count > 0;
-    }
-    *is_done = !has_other;
-    if (has_old || *is_done)
-        return 0;
-    return err_set(err, ERR_INVALID, "no rule sends calls to %.*s; see weft describe service %.*s",
-                   STR_ARG(from), STR_ARG(p->versions.name));
-}
-
-static void step_rule(const struct plan_rule *r, unsigned percent, bool is_final, struct arena *a)
-{
-    struct node *list = node_copy(a, r->first), *from, *to;
-
-    tree_put(r->rule, str_from(r->form->destinations), list);
-    if (percent == 0)
-        return;
-    if (r->added)
-        node_append(list, node_copy(a, r->added));
-    from = node_at(list, r->from);
-    to = node_at(list, r->to);
-    weights_split(r->form, from, to, percent, a);
-    if (is_final && percent == 100)
+    weights_split(r->form, from, to, p->percent, v->arena);
+    if (p->is_final && p->percent == 100)
         tree_remove(from);
-    if (list->count == 1)
+    if (r->list->count == 1)
         tree_put(to, STR("weight"), NULL);
+    return first;
 }
 
-void plan_step(struct plan *p, unsigned percent, const struct node *annotation)
+struct node *plan_step(struct plan *p, unsigned percent, const struct node *annotation)
 {
-    struct arena *a = p->versions.arena;
-    const struct node *route = NULL;
-    struct node *own = NULL;
-
-    for (const struct plan_rule *r = p->rules; r; r = r->next) {
-        if (r->first)
-            step_rule(r, percent, !annotation, a);
-        if (r->first && annotation) {
-            own = r->route == route ? own : node_copy(a, annotation);
-            node_append(tree_make(a, own, "rules", NODE_LIST),
-                        weights_record(r->form, r->rule, r->index, r->first, a));
-        }
-        route = r->first ? r->route : route;
-        if (r->route == route && (!r->next || r->next->route != route))
-            weights_annotate(r->route, own, a);
-    }
+    p->percent = percent;
+    p->is_final = !annotation;
+    return edit_routes(p, step_rule, annotation);
 }
 
-struct node *plan_documents(struct plan *p, struct arena *a)
+int plan_start(struct plan *p, struct str from, struct str to, struct err *err)
 {
-    struct node *list = node_new(a, NODE_LIST);
-    const struct node *route = NULL;
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&p->versions.changed, &i));)
-        node_append(list, node_copy(a, e->value));
-    map_done(&p->versions.changed);
-    p->versions.changed = (struct map){0};
-    for (const struct plan_rule *r = p->rules; r; r = r->next) {
-        if (r->first && r->route != route)
-            node_append(list, node_copy(a, route = r->route));
-    }
-    return list;
+    p->from = from;
+    p->to = to;
+    if (plan_step(p, 0, NULL)->count == 0 && p->has_other)
+        return err_set(err, ERR_INVALID,
+                       "no rule sends calls to %.*s; see weft describe service %.*s", STR_ARG(from),
+                       STR_ARG(p->versions.name));
+    if (p->twins_route.n)
+        return err_set(err, ERR_INVALID,
+                       "a rule of %.*s has several destinations with the version %.*s",
+                       STR_ARG(p->twins_route), STR_ARG(from));
+    return 0;
 }

@@ -10,23 +10,15 @@
 
 #include "cmd/common/call.h"
 
-enum rollout_check { ROLLOUT_CHECK_RUNS, ROLLOUT_CHECK_PASSED, ROLLOUT_CHECK_FAILED };
-
-/* What differs between the command and the API. */
-struct rollout_front {
-    /* `result` has the members of the API's response. It is called once, if weights were read. */
-    void (*show)(const struct api_user *user, const struct node *result);
-    /* The others may be NULL. The first is called after a step has passed, until it has ended. */
-    enum rollout_check (*check)(const struct api_user *user, unsigned percent);
-    bool (*is_interrupted)(void);
-};
-
 struct rollout_request {
     struct str service;
     const char *ns;
-    const struct node *options; /* the body of the API's request */
-    bool aborts;
+    const struct node *options; /* the body of the API's request; NULL aborts a rollout */
+    /* It is called once, with the members of the API's response, if there is a result. */
+    void (*show)(const struct api_user *user, const struct node *result);
+    /* These may be NULL. The first is called after a step has passed, while it returns -1. */
+    int (*check)(const struct api_user *user, unsigned percent);
+    bool (*is_interrupted)(void);
 };
 
-int rollout_run(const struct api_user *user, const struct rollout_request *q,
-                const struct rollout_front *front);
+int rollout_run(const struct api_user *user, const struct rollout_request *q);

@@ -1,5 +1,7 @@
 #include "cmd/modules/rollout/common/step.h"
 
+#include <math.h>
+
 #include "proxy/telemetry/calls/call_comparison.h"
 
 #define CLEAR       CALL_EVIDENCE_CLEAR
@@ -21,6 +23,13 @@ static bool has_peers(const struct step *s, enum step_end end)
 const struct call_counts *step_baseline(const struct step *s, enum step_end end)
 {
     return has_peers(s, end) ? &s->calls.old[end] : &s->past[end];
+}
+
+struct step step_next(const struct step *s, unsigned percent)
+{
+    return (struct step){
+        .percent = percent,
+        .past = {*step_baseline(s, STEP_SOURCE), *step_baseline(s, STEP_DESTINATION)}};
 }
 
 /* The time on a scale on which a step is as long as the warm-up of a deploy. */
@@ -91,59 +100,43 @@ static enum step_verdict judge_errors(const struct step *s, const struct step_li
                                                                            : STEP_GOOD;
 }
 
-static struct call_counts recent_calls(const struct deploy_latency *d)
+/* The evidence that these calls are too slow. */
+static double slowness(const struct step *s, const struct step_limits *l, enum step_end end,
+                       const struct call_counts *calls, unsigned factor)
 {
-    struct call_counts recent = d->earlier.own;
+    const struct call_counts *peers = &s->latency[end].late.others;
 
-    call_counts_add(&recent, &d->latest.own);
-    return recent;
+    if (l->max_p95_ms == 0)
+        return call_compare_latency(
+            calls, call_counts_timed(peers) >= CALL_BASELINE_MIN ? peers : step_baseline(s, end),
+            factor);
+    if (call_counts_quantile(calls, 95) <= l->max_p95_ms)
+        return 0;
+    /* Beyond the limit there is a doubt at least, and in the end no more is needed. */
+    return fmax(is_last(s, l) ? CLEAR : CALL_EVIDENCE_DOUBTFUL,
+                call_compare_errors(call_counts_slower(calls, l->max_p95_ms),
+                                    call_counts_timed(calls),
+                                    (struct call_baseline){ABOVE_P95, KNOWN_CALLS}, 0));
 }
 
-/* The first half of a step is left to the warm-up. */
-static enum step_verdict judge_p95(const struct step *s, const struct step_limits *l,
-                                   enum step_end end)
+/* The first half of a step is left to the warm-up, and a version that is still getting faster has
+ * more time. Its latest calls may be few, so they only need to look slow. */
+static enum step_verdict judge_latency(const struct step *s, const struct step_limits *l,
+                                       enum step_end end)
 {
     const struct deploy_latency *d = &s->latency[end];
     const struct call_counts *late =
         call_counts_timed(&d->late.own) >= CALL_BASELINE_MIN ? &d->late.own : &s->calls.new[end];
-    const struct call_baseline allowed = {ABOVE_P95, KNOWN_CALLS};
-    const struct call_counts recent = recent_calls(d);
-
-    if (call_counts_quantile(late, 95) <= l->max_p95_ms)
-        return STEP_GOOD;
-    if (call_counts_quantile(&recent, 95) <= l->max_p95_ms)
-        return STEP_UNDECIDED;
-    if (is_last(s, l))
-        return STEP_SLOW;
-    return scaled_ms(s, l) - d->faster_ms >= DEPLOY_WARMUP_MS / 2 &&
-                   call_compare_errors(call_counts_slower(late, l->max_p95_ms),
-                                       call_counts_timed(late), allowed, 0) >= CLEAR
-               ? STEP_SLOW
-               : STEP_UNDECIDED;
-}
-
-/* A deploy's verdict is about the latest calls, which may be few, and fast by chance. */
-static enum step_verdict judge_latency(const struct step *s, const struct step_limits *l,
-                                       enum step_end end)
-{
-    static const struct call_counts none;
-    const struct deploy_latency *d = &s->latency[end];
-    const struct call_counts *usual = step_baseline(s, end);
-    const struct call_counts recent = recent_calls(d);
-    struct deploy_slowness slowness;
+    const double evidence = slowness(s, l, end, late, CALL_SLOW_FACTOR);
+    const bool is_warm = is_last(s, l) || scaled_ms(s, l) - d->faster_ms >= DEPLOY_WARMUP_MS / 2;
+    struct call_counts recent = d->earlier.own;
 
     if (s->counted_ms < l->each_ms)
         return STEP_UNDECIDED;
-    if (l->max_p95_ms)
-        return judge_p95(s, l, end);
-    slowness = deploy_latency_judge(d, has_peers(s, end) ? &none : usual,
-                                    is_last(s, l) ? INT32_MAX : scaled_ms(s, l), 0);
-    if (slowness.kind != SLOWNESS_NONE)
-        return slowness.kind == SLOWNESS_LASTING ? STEP_SLOW : STEP_UNDECIDED;
-    if (call_compare_latency(&d->late.own, usual, CALL_SLOW_FACTOR) < CALL_EVIDENCE_DOUBTFUL)
+    if (evidence < CALL_EVIDENCE_DOUBTFUL)
         return STEP_GOOD;
-    return is_last(s, l) && call_compare_latency(&d->late.own, usual, CALL_SLOW_FACTOR) >= CLEAR &&
-                   call_compare_latency(&recent, usual, CALL_SLOW_FACTOR - 1) > 0
+    call_counts_add(&recent, &d->latest.own);
+    return is_warm && evidence >= CLEAR && slowness(s, l, end, &recent, CALL_SLOW_FACTOR - 1) > 0
                ? STEP_SLOW
                : STEP_UNDECIDED;
 }

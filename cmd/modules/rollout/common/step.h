@@ -26,7 +26,6 @@ struct step_calls {
     struct call_counts old[STEP_ENDS], new[STEP_ENDS];
 };
 
-/* It starts zeroed, except for the first two members. */
 struct step {
     unsigned percent;
     struct call_counts past[STEP_ENDS]; /* of the old version, for when that gets no calls */
@@ -51,6 +50,8 @@ enum step_verdict {
     STEP_OUTAGE,
 };
 
+/* Return the step that follows one, which is zeroed before the first. */
+struct step step_next(const struct step *s, unsigned percent);
 /* Add the calls of the period that ends at `lasted_ms`. */
 void step_add(struct step *s, const struct step_limits *l, const struct step_calls *period,
               int64_t lasted_ms);

@@ -50,8 +50,16 @@ static const struct node *own_selector(const struct versions *v)
     return own && own->count > 0 ? own : app;
 }
 
-void versions_init(struct versions *v, const struct node *service, struct node *rules,
-                   struct node *services, struct arena *a)
+static void note_subsets(struct versions *v, const struct node *n)
+{
+    if (str_eq(n->key, STR("subset")) && n->text.n)
+        map_put(&v->named, n->text, v);
+    for (n = n->first; n; n = n->next)
+        note_subsets(v, n);
+}
+
+void versions_init(struct versions *v, const struct node *service, const struct node *routes,
+                   struct node *rules, struct node *services, struct arena *a)
 {
     const struct str fqdn = node_text(service, "service.fqdn");
     const struct node *selector;
@@ -73,6 +81,7 @@ void versions_init(struct versions *v, const struct node *service, struct node *
         for (struct node *n = is_own ? node_first(r, "spec.subsets") : NULL; n; n = n->next)
             map_put(&v->subsets, node_text(n, "name"), n);
     }
+    note_subsets(v, routes);
     selector = own_selector(v);
     for (struct node *s = services->first; s; s = s->next) {
         if (node_path(s, "spec.selector.version") &&
@@ -100,8 +109,8 @@ static struct str host_of(const struct versions *v, const struct node *route, co
     return model_fqdn(v->arena, node_text(d, "name"), ns.n ? ns : namespace_of(route), v->domain);
 }
 
-bool versions_find(struct versions *v, const struct node *route, const struct node *destination,
-                   struct str *version)
+bool versions_find(const struct versions *v, const struct node *route,
+                   const struct node *destination, struct str *version)
 {
     const struct str host = host_of(v, route, destination),
                      subset = node_text(destination, "destination.subset");
@@ -110,10 +119,7 @@ bool versions_find(struct versions *v, const struct node *route, const struct no
     *version = node_text(service, "spec.selector.version");
     if (service || !str_eq(host, v->fqdn))
         return service != NULL;
-    if (subset.n) {
-        map_put(&v->named, subset, v);
-        *version = node_text(map_get(&v->subsets, subset), "labels.version");
-    }
+    *version = node_text(map_get(&v->subsets, subset), "labels.version");
     return true;
 }
 
@@ -161,6 +167,16 @@ static void note_change(struct versions *v, struct node *document)
                          STR_ARG(namespace_of(document)),
                          STR_ARG(node_text(document, "metadata.name"))),
             document);
+}
+
+void versions_take_changes(struct versions *v, struct node *list)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&v->changed, &i));)
+        node_append(list, node_copy(v->arena, e->value));
+    map_done(&v->changed);
+    v->changed = (struct map){0};
 }
 
 static struct node *add_service(struct versions *v, const struct node *like, struct str version)

@@ -18,21 +18,23 @@ struct versions {
     struct node *all_rules, *all_services; /* lists: DestinationRules; the namespace's Services */
     struct map subsets;                    /* by name */
     struct map services;                   /* that select a version, by FQDN */
-    struct map named;                      /* the subsets that a route has been seen to name */
+    struct map named;                      /* the subsets that a route names */
     struct map changed;                    /* the documents to write, by kind, namespace and name */
 };
 
-void versions_init(struct versions *v, const struct node *service, struct node *rules,
-                   struct node *services, struct arena *a);
+void versions_init(struct versions *v, const struct node *service, const struct node *routes,
+                   struct node *rules, struct node *services, struct arena *a);
 void versions_done(struct versions *v);
 
 struct str versions_fqdn(const struct versions *v, struct str host, const struct node *document);
 /* Does the destination lead to the service? *version is empty if it leads to all versions. */
-bool versions_find(struct versions *v, const struct node *route, const struct node *destination,
-                   struct str *version);
+bool versions_find(const struct versions *v, const struct node *route,
+                   const struct node *destination, struct str *version);
 /* Let such a destination lead to this version. */
 void versions_set(struct versions *v, const struct node *route, struct node *destination,
                   struct str version);
+/* Append the documents that versions_set() has made or changed since the last time. */
+void versions_take_changes(struct versions *v, struct node *list);
 /* Return a document in the service's namespace, with a name that no item of `others` has. */
 struct node *versions_new_document(const struct versions *v, const char *api, const char *kind,
                                    struct str name, const struct node *others);

@@ -8,9 +8,9 @@
 #define FINE_WEIGHT     1000u /* from this sum on, rounding changes no share noticeably */
 
 const struct route_form route_forms[ROUTE_FORMS] = {
-    {"VirtualService", "virtualservices", "spec.http", "route", "match", true},
-    {"HTTPRoute", "httproutes", "spec.rules", "backendRefs", "matches", false},
-    {"GRPCRoute", "grpcroutes", "spec.rules", "backendRefs", "matches", false},
+    {"VirtualService", "virtualservices", "spec.http", "route", true},
+    {"HTTPRoute", "httproutes", "spec.rules", "backendRefs", false},
+    {"GRPCRoute", "grpcroutes", "spec.rules", "backendRefs", false},
 };
 
 const struct route_form *route_form_of(struct str kind)
@@ -76,15 +76,19 @@ struct node *weights_record(const struct route_form *f, const struct node *rule,
     return record;
 }
 
-void weights_annotate(struct node *document, const struct node *annotation, struct arena *a)
+void weights_annotate(struct node *document, const struct node *annotation, struct node *rules,
+                      struct arena *a)
 {
+    struct node *whole;
     struct buf text;
 
     tree_prune(node_path(document, ANNOTATION_PATH), node_path(document, "metadata"));
     if (!annotation)
         return;
+    whole = node_copy(a, annotation);
+    node_set(whole, STR("rules"), rules);
     buf_init(&text, SIZE_MAX);
-    json_write(annotation, 0, &text);
+    json_write(whole, 0, &text);
     tree_set(a, document, ANNOTATION_PATH, arena_str(a, buf_str(&text)));
     buf_done(&text);
 }
@@ -123,7 +127,7 @@ void weights_restore(struct node *document, struct arena *a)
     struct node *rules = f ? node_path(document, f->rules) : NULL;
     struct map moved = {0};
 
-    weights_annotate(document, NULL, a);
+    weights_annotate(document, NULL, NULL, a);
     if (!rules || rules->kind != NODE_LIST)
         return;
     node_index(a, rules);

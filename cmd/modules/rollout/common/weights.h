@@ -1,6 +1,6 @@
 /* The weights in a route, and the annotation by which a step of a rollout is taken back.
  *
- * Format:    the annotation is JSON with service, from, to, percent, write (a serial number),
+ * Format:    the annotation is JSON with service, from, to, percent, write (unique to each),
  *            seconds and rules. The server takes the step back `seconds` after its revision, so the
  *            client's clock does not matter. A rule has its `index`, its weights `now`, as in
  *            weights_describe(), and its `first` ones. So the annotation can do nothing that its
@@ -18,7 +18,7 @@
 
 /* Where a kind of routes has its weights. */
 struct route_form {
-    const char *kind, *plural, *rules, *destinations, *matches;
+    const char *kind, *plural, *rules, *destinations;
     bool has_subsets;
 };
 
@@ -37,7 +37,9 @@ void weights_split(const struct route_form *f, struct node *from, struct node *t
 /* Return the item of `rules` for a rule that had the destinations `first` before the rollout. */
 struct node *weights_record(const struct route_form *f, const struct node *rule, size_t index,
                             const struct node *first, struct arena *a);
-void weights_annotate(struct node *document, const struct node *annotation, struct arena *a);
+/* Give it the annotation with these `rules`, or with NULL none. */
+void weights_annotate(struct node *document, const struct node *annotation, struct node *rules,
+                      struct arena *a);
 struct str weights_annotation(const struct node *document);
 /* Return the members of an annotation, or NULL if it is not one. */
 const struct node *weights_parse(struct str annotation, struct arena *a);

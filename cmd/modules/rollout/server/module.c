@@ -10,22 +10,19 @@ static void show(const struct api_user *user, const struct node *result)
         operation_show(user, n->key, n);
 }
 
-static int run(const struct api_user *user, const struct operation_input *in, bool aborts)
-{
-    static const struct rollout_front front = {.show = show};
-    const struct rollout_request q = {str_from(in->params[1]), in->params[0], in->body, aborts};
-
-    return rollout_run(user, &q, &front);
-}
-
 static int roll_out(const struct api_user *user, const struct operation_input *in)
 {
-    return run(user, in, false);
+    const struct rollout_request q = {str_from(in->params[1]), in->params[0], in->body,
+                                      .show = show};
+
+    return rollout_run(user, &q);
 }
 
 static int take_back(const struct api_user *user, const struct operation_input *in)
 {
-    return run(user, in, true);
+    const struct rollout_request q = {str_from(in->params[1]), in->params[0], .show = show};
+
+    return rollout_run(user, &q);
 }
 
 static void post_rollout(struct api_call *c)

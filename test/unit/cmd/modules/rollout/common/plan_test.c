@@ -34,7 +34,7 @@ static const struct row {
      "web/old=100"},
     {VS(TESTERS ", {route: [" TO("new", 10) ", " TO("old", 90) "]}"), "v2",
      "web/new=100; web/new=5 web/old=95", "web/new=100; web/new=100",
-     "web/new=100; web/new=10 web/old=90", "web/new=100; web/old=100"},
+     "web/new=100; web/new=10 web/old=90", "web/old=100; web/old=100"},
     {VS("{route: [" TO("v0", 10) ", " TO("old", 90) "]}"), "v2",
      "web/v0=1000 web/old=8550 web/new=450", "web/v0=10 web/new=90", "web/v0=10 web/old=90",
      "web/old=100"},
@@ -54,56 +54,53 @@ static struct node *parse(const char *text, struct arena *a)
     return d->root;
 }
 
-static void open_plan(struct plan *p, const struct row *row, bool starts, struct arena *a)
+static void open_plan(struct plan *p, const struct row *row, struct arena *a)
 {
+    struct node *routes = parse(arena_printf(a, "[%s]", row->routes).p, a);
     struct err err;
-    bool is_done;
 
     *p = (struct plan){0};
-    versions_init(&p->versions, parse(service, a), parse(subsets, a), parse("[]", a), a);
-    assert_int_equal(plan_find(p, parse(arena_printf(a, "[%s]", row->routes).p, a), STR_NONE, &err),
-                     0);
-    if (starts)
-        assert_int_equal(plan_start(p, STR("v1"), str_from(row->to), &is_done, &err), 0);
+    versions_init(&p->versions, parse(service, a), routes, parse(subsets, a), parse("[]", a), a);
+    assert_int_equal(plan_find(p, routes, STR_NONE, &err), 0);
+    assert_int_equal(plan_start(p, STR("v1"), str_from(row->to), &err), 0);
 }
 
-static const char *weights(const struct plan *p, struct arena *a)
+static const char *weights(const struct node *route, struct arena *a)
 {
+    const struct route_form *f = route_form_of(node_text(route, "kind"));
     struct str all = STR("");
 
-    for (const struct plan_rule *r = p->rules; r; r = r->next)
+    for (const struct node *r = node_first(route, f->rules); r; r = r->next)
         all = arena_printf(a, "%.*s%s%.*s", STR_ARG(all), all.n ? "; " : "",
-                           STR_ARG(weights_describe(r->form, r->rule, a)));
+                           STR_ARG(weights_describe(f, r, a)));
     return all.p;
 }
 
-static void step(struct plan *p, unsigned percent, struct arena *a)
+static struct node *step(struct plan *p, unsigned percent, struct arena *a)
 {
-    plan_step(p, percent, parse("{service: default/web, seconds: 1}", a));
+    const struct node *routes =
+        plan_step(p, percent, parse("{service: default/web, seconds: 1}", a));
+
+    assert_int_equal(routes->count, 1);
+    return routes->first;
 }
 
 TEST(each_form_of_route_gets_its_weights_and_the_server_restores_them_alike)
 {
     for (const struct row *row = rows; row < rows + COUNT(rows); row++) {
-        struct node *by_server;
+        struct node *route;
         struct arena a;
         struct plan p;
 
         arena_init(&a);
-        open_plan(&p, row, true, &a);
-        step(&p, 5, &a);
-        assert_string_equal(weights(&p, &a), row->at_5);
-        by_server = node_copy(&a, p.rules->route);
-        weights_restore(by_server, &a);
-        plan_step(&p, 100, NULL);
-        assert_string_equal(weights(&p, &a), row->promoted);
-        plan_step(&p, 0, NULL);
-        assert_string_equal(weights(&p, &a), row->taken_back);
-        assert_true(node_eq(by_server, p.rules->route));
-        versions_done(&p.versions);
-        open_plan(&p, row, false, &a);
-        plan_hold(&p, STR("v1"));
-        assert_string_equal(weights(&p, &a), row->held);
+        open_plan(&p, row, &a);
+        route = step(&p, 5, &a);
+        assert_string_equal(weights(route, &a), row->at_5);
+        weights_restore(route, &a);
+        assert_string_equal(weights(route, &a), row->taken_back);
+        assert_true(node_eq(route, plan_step(&p, 0, NULL)->first));
+        assert_string_equal(weights(plan_step(&p, 100, NULL)->first, &a), row->promoted);
+        assert_string_equal(weights(plan_hold(&p, STR("v1"))->first, &a), row->held);
         versions_done(&p.versions);
         arena_done(&a);
     }
@@ -112,18 +109,21 @@ TEST(each_form_of_route_gets_its_weights_and_the_server_restores_them_alike)
 TEST(a_moved_rule_is_restored_and_weights_set_by_hand_stay)
 {
     for (unsigned is_edited = 0; is_edited < 2; is_edited++) {
+        struct node *route, *rule;
         struct arena a;
         struct plan p;
 
         arena_init(&a);
-        open_plan(&p, &rows[0], true, &a);
-        step(&p, 5, &a);
-        tree_insert(p.rules->rule->parent, p.rules->rule, parse(TESTERS, &a));
+        open_plan(&p, &rows[0], &a);
+        route = step(&p, 5, &a);
+        rule = node_first(route, "spec.http");
+        tree_insert(rule->parent, rule, parse(TESTERS, &a));
         if (is_edited)
-            tree_set_number(&a, node_first(p.rules->rule, "route"), "weight", 7);
-        weights_restore(p.rules->route, &a);
-        assert_string_equal(weights(&p, &a), is_edited ? "web/old=7 web/new=5" : "web/old=100");
-        assert_int_equal(weights_annotation(p.rules->route).n, 0);
+            tree_set_number(&a, node_first(rule, "route"), "weight", 7);
+        weights_restore(route, &a);
+        assert_string_equal(weights(route, &a), is_edited ? "web/new=100; web/old=7 web/new=5"
+                                                          : "web/new=100; web/old=100");
+        assert_int_equal(weights_annotation(route).n, 0);
         versions_done(&p.versions);
         arena_done(&a);
     }
@@ -137,20 +137,20 @@ TEST(a_damaged_annotation_changes_only_weights)
     for (unsigned i = 0; i < 3000; i++) {
         struct arena a;
         struct plan p;
+        struct node *route;
         struct str text;
         char *copy;
 
         arena_init(&a);
-        open_plan(&p, &rows[3], true, &a);
-        step(&p, 5, &a);
-        text = weights_annotation(p.rules->route);
+        open_plan(&p, &rows[3], &a);
+        route = step(&p, 5, &a);
+        text = weights_annotation(route);
         copy = arena_copy(&a, text.p, text.n);
         copy[random_next(&rng) % text.n] = letters[random_next(&rng) % strlen(letters)];
-        tree_set(&a, p.rules->route, "metadata.annotations." ROLLOUT_ANNOTATION,
-                 (struct str){copy, text.n});
-        weights_restore(p.rules->route, &a);
-        assert_int_equal(weights_annotation(p.rules->route).n, 0);
-        assert_true(str_starts(str_from(weights(&p, &a)), STR("web/new=100; web/new=")));
+        tree_set(&a, route, "metadata.annotations." ROLLOUT_ANNOTATION, (struct str){copy, text.n});
+        weights_restore(route, &a);
+        assert_int_equal(weights_annotation(route).n, 0);
+        assert_true(str_starts(str_from(weights(route, &a)), STR("web/new=100; web/new=")));
         versions_done(&p.versions);
         arena_done(&a);
     }

@@ -63,11 +63,8 @@ static enum step_verdict roll_out(const struct day *d, uint64_t seed, unsigned *
     enum step_end end;
 
     for (size_t i = 0; i < COUNT(percents) && verdict == STEP_GOOD; i++) {
-        const struct step next = {.percent = percents[i],
-                                  .past = {*step_baseline(&s, 0), *step_baseline(&s, 1)},
-                                  .is_silent = d->is_silent};
-
-        s = next;
+        s = step_next(&s, percents[i]);
+        s.is_silent = d->is_silent;
         *percent = s.percent;
         do {
             struct step_calls period = {0};
