@@ -19,6 +19,16 @@ metadata: {name: web}
 spec:
   parentRefs: [{group: "", kind: Service, name: web}]
   rules: [{backendRefs: [{name: web, port: 8080}]}]
+---
+apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata: {name: sticky}
+spec: {host: web, trafficPolicy: {loadBalancer: {consistentHash: {httpCookie: {name: sid, ttl: 1h}}}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web-v0, annotations: {weft/created-by: rollout}}
+spec: {selector: {app: web, version: v0}, ports: [{name: http, port: 8080}]}
 """
 
 
@@ -60,7 +70,8 @@ def notes(m):
 
 def start(m):
     """A step that lasts until something happens."""
-    process = m.control.start("rollout", binary(), "rollout", "web", *VERSIONS, "--steps", "50", "--each", "1h")
+    command = ("env", "--default-signal", binary(), "rollout", "web", *VERSIONS, "--steps", "50", "--each", "1h")
+    process = m.control.start("rollout", *command)
     wait_until("the step is in force", lambda: notes(m) and serving(m) == {"v1", "v2"})
     return process
 
@@ -78,7 +89,9 @@ def test_a_good_version_is_promoted_and_a_hold_goes_back(m):
 
 
 def test_an_editors_failing_version_of_an_httproute_is_taken_back_by_the_api(m):
-    created = m.control.weft("operator", "create", "ci", "--role", "edit", "--namespace", "default", "-o", "json")
+    created = m.control.weft(
+        "operator", "create", "ci", "--role", "edit", "--namespace", "default", "--read-own", "-o", "json"
+    )
     editor = {"authorization": "Bearer " + json.loads(created.stdout)["token"]}
     assert m.api("POST", API, {"hold": "v1"}, editor)[1]["state"] == "held"
     m.clear()
@@ -90,6 +103,29 @@ def test_an_editors_failing_version_of_an_httproute_is_taken_back_by_the_api(m):
     assert status == 424 and "v2 fails 100.0% of calls, and v1 0.0%" in answer["reason"], answer
     assert [step["percent"] for step in answer["steps"]] == [50]
     assert answer["rules"][0]["weights"] == "web-v1=1" and serving(m) == {"v1"}
+    assert "sid=" in m["shop"].http(WEB).headers["set-cookie"]
+    assert {s["metadata"]["name"] for s in m.api("GET", "/v1/svc")[1]["items"]} == {"web-v1", "web-v2"}
+
+
+def test_a_version_that_only_redirects_is_taken_back(m):
+    done = rollout(m, *SHORT, url=WEB + "at/v2/status/302")
+    assert done.returncode == 11 and "v2 rejects or redirects" in done.stderr, done.stdout + done.stderr
+
+
+def test_a_reader_of_its_own_namespaces_gets_only_the_counts_of_its_services(m):
+    def ask(namespace, **query):
+        token = m.api("POST", "/v1/operators", {"name": "r", "role": "view", "namespaces": [namespace]})[1]["token"]
+        return m.api("POST", "/v1/requests", query, {"authorization": "Bearer " + token})
+
+    serving(m)
+    web = {"summary": True, "edges": True, "service": "web.default.svc.cluster.local"}
+    answer = ask("default", **web)[1]
+    assert answer["services"] and "facts" not in answer
+    assert not any({"caller", "address", "endpoint", "route"} & row.keys() for row in answer["services"])
+    assert ask("depot", **web)[0] == 403
+    assert ask("depot", **web | {"service": "web.depot.svc.cluster.local"})[1]["next"] == {}
+    for change in ({"summary": False, "edges": False}, {"service": "web"}, {"caller": "shop"}, {"hosts": ["one"]}):
+        assert ask("default", **web | change)[0] == 403, change
 
 
 def test_an_outage_while_the_old_version_has_no_calls_is_not_blamed_on_the_new_one(m):
@@ -127,8 +163,9 @@ def test_bad_input_changes_nothing(m):
     assert m.revision() == before
 
 
-def test_a_signal_takes_it_back(m):
-    assert start(m).stop(signal.SIGTERM) == 1
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_a_signal_takes_it_back(m, number):
+    assert start(m).stop(number) == 1
     assert serving(m) == {"v1"} and not notes(m)
 
 
@@ -148,6 +185,8 @@ def test_a_second_rollout_is_refused_and_the_first_stops_at_a_change(m):
     after = m.revision()
     wait_until("the command ends", lambda: not process.alive())
     assert process.stop() == 5 and m.revision() == after and serving(m) == {"v1"}
+    assert m.control.weft("revert", str(after)).returncode == 0
+    wait_until("the step that nobody watches is taken back", lambda: m.revision() == after + 2 and not notes(m))
 
 
 def test_the_server_takes_back_the_step_of_a_killed_command_after_its_own_restart(m):

@@ -34,6 +34,18 @@ static void on_signal(int number)
     has_signal = number;
 }
 
+/* A second SIGINT or SIGTERM ends the command, and leaves the rest to the server. */
+static void catch_signals(void)
+{
+    const struct sigaction action = {.sa_handler = on_signal,
+                                     .sa_flags = (int)(SA_RESTART | SA_RESETHAND)};
+
+    (void)sigaction(SIGINT, &action, NULL);
+    (void)sigaction(SIGTERM, &action, NULL);
+    if (signal(SIGHUP, on_signal) == SIG_IGN) /* as under nohup */
+        (void)signal(SIGHUP, SIG_IGN);
+}
+
 static bool is_interrupted(void)
 {
     return has_signal != 0;
@@ -104,12 +116,8 @@ static const struct node *read_flags(const struct args *a, struct arena *arena)
     return options;
 }
 
-/* A second signal of a kind ends the command, and leaves the rest to the server. */
 static int run_rollout(const struct args *a)
 {
-    static const int signals[] = {SIGINT, SIGTERM};
-    const struct sigaction action = {.sa_handler = on_signal,
-                                     .sa_flags = (int)(SA_RESTART | SA_RESETHAND)};
     struct rollout_request q = {.service = str_from(a->rest[0]),
                                 .ns = args_text(a, "namespace", "default"),
                                 .show = show,
@@ -124,8 +132,8 @@ static int run_rollout(const struct args *a)
                      "with --abort")) ||
         (args_has(a, "hold") && args_refuse(a, "check", "with --hold")))
         return EXIT_USAGE;
-    for (size_t i = 0; i < COUNT(signals) && args_has(a, "to"); i++)
-        (void)sigaction(signals[i], &action, NULL);
+    if (args_has(a, "to"))
+        catch_signals();
     r = MEM_NEW(struct run);
     r->args = *a;
     r->args.user.pause = pause_for;
@@ -147,8 +155,8 @@ static const struct flag flags[] = {
     {"max-failures", 0, FLAG_TEXT, "PERCENT",
      "By how much its share of failures may exceed the old version's (default 1%)."},
     {"max-p95", 0, FLAG_TEXT, "DURATION",
-     "The limit of its 95th percentile (default: its calls may not take five times as long as "
-     "the old version's)."},
+     "The limit of its 95th percentile (default: five times the old version's, and the same for "
+     "the median)."},
     {"min-calls", 0, FLAG_TEXT, "N", "The calls that it needs to pass a step (default 100)."},
     {"check", 0, FLAG_TEXT, "COMMAND",
      "A shell command that must succeed at the end of each step. It gets $WEFT_PERCENT."},

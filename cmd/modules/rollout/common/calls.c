@@ -42,15 +42,18 @@ int rollout_ask(struct rollout *x, struct call *c, const char *method, struct st
     return code;
 }
 
+struct str rollout_path(struct arena *a, const struct node *document)
+{
+    return arena_printf(
+        a, "/v1/namespaces/%.*s/%.*s/%.*s", STR_ARG(node_text(document, "metadata.namespace")),
+        STR_ARG(node_text(document, "kind")), STR_ARG(node_text(document, "metadata.name")));
+}
+
 /* Each write has another annotation, which tells it from that of a restored backup. */
 static int check_route(struct rollout *x, struct call *c, const struct node *route, bool may_differ)
 {
     const struct str kind = node_text(route, "kind"), name = node_text(route, "metadata.name");
-    const int code = rollout_ask(x, c, "GET",
-                                 arena_printf(&c->arena, "/v1/namespaces/%.*s/%.*s/%.*s",
-                                              STR_ARG(node_text(route, "metadata.namespace")),
-                                              STR_ARG(kind), STR_ARG(name)),
-                                 NULL);
+    const int code = rollout_ask(x, c, "GET", rollout_path(&c->arena, route), NULL);
     const bool is_same = node_uint(c->root, "metadata.resourceVersion") <= (uint64_t)x->revision &&
                          str_eq(weights_annotation(c->root), weights_annotation(route));
 

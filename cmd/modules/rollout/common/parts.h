@@ -35,6 +35,7 @@ int rollout_read_options(const struct node *body, struct rollout_options *out,
 
 /* ---- calls.c: these wait for a server that is away ---- */
 
+struct str rollout_path(struct arena *a, const struct node *document);
 /* Without a `body`, the status 404 counts as success. */
 int rollout_ask(struct rollout *x, struct call *c, const char *method, struct str path,
                 const struct node *body);

@@ -41,7 +41,8 @@ static void require_mesh_route(const struct versions *v, struct node *routes)
         if (is_mesh_route(v, route))
             return;
     }
-    route = versions_new_document(v, "networking.istio.io/v1", "VirtualService", v->name, routes);
+    route = versions_new_document(v, "networking.istio.io/v1", "VirtualService", v->ns, v->name,
+                                  routes);
     tree_add_text(v->arena, route, "spec.hosts", host);
     tree_set(v->arena, tree_add(v->arena, tree_add(v->arena, route, "spec.http"), "route"),
              "destination.host", host);

@@ -95,6 +95,15 @@ static int require_no_rollout(struct rollout *x, const struct node *routes)
                       STR_ARG(other), STR_ARG(other));
 }
 
+/* What cannot be deleted is left to the next rollout. */
+static void delete_left_overs(struct rollout *x, const struct node *list)
+{
+    for (const struct node *n = list->first; n; n = n->next) {
+        if (versions_is_left_over(&x->plan.versions, n))
+            (void)call_try_json(&x->call, "DELETE", rollout_path(&x->call.arena, n));
+    }
+}
+
 static int start(struct rollout *x, struct node *routes)
 {
     const struct rollout_options *o = &x->options;
@@ -118,10 +127,11 @@ static int start(struct rollout *x, struct node *routes)
         return leave_unchanged(
             x, arena_printf(&x->call.arena, "%.*s has all calls already", STR_ARG(o->to)));
     code = require_healthy(x, o->from);
-    if (code < 0) /* some users may change routes, but not count calls */
-        code = call_ask(&x->call, "POST", STR("/v1/requests"), "application/json",
-                        "application/json", STR("{\"summary\":true,\"hosts\":[]}"));
-    return code < 0 ? rollout_run_steps(x) : code;
+    if (code >= 0)
+        return code;
+    delete_left_overs(x, x->plan.versions.all_rules);
+    delete_left_overs(x, x->plan.versions.all_services);
+    return rollout_run_steps(x);
 }
 
 static int read_and_start(struct rollout *x, const struct rollout_request *q)

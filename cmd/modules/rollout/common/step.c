@@ -4,11 +4,12 @@
 
 #include "proxy/telemetry/calls/call_comparison.h"
 
-#define CLEAR       CALL_EVIDENCE_CLEAR
-#define BRIEF_MS    3000 /* failures within this time may be those of a start */
-#define LEAST_4XX   0.1
-#define ABOVE_P95   0.05
-#define KNOWN_CALLS 1000000u /* of a baseline that is no estimate */
+#define CLEAR         CALL_EVIDENCE_CLEAR
+#define BRIEF_MS      3000 /* failures within this time may be those of a start */
+#define LEAST_4XX     0.1
+#define ABOVE_P95     0.05
+#define LEAST_TAIL_MS 100u     /* a busy machine delays some calls that long */
+#define KNOWN_CALLS   1000000u /* of a baseline that is no estimate */
 
 double step_share(const struct call_counts *c, enum counter which)
 {
@@ -100,23 +101,32 @@ static enum step_verdict judge_errors(const struct step *s, const struct step_li
                                                                            : STEP_GOOD;
 }
 
-/* The evidence that these calls are too slow. */
+/* The evidence that these calls are too slow. Without a limit, either most of them take `factor`
+ * times as long as the old version's, or their 95th percentile does. */
 static double slowness(const struct step *s, const struct step_limits *l, enum step_end end,
                        const struct call_counts *calls, unsigned factor)
 {
     const struct call_counts *peers = &s->latency[end].late.others;
+    const struct call_counts *old =
+        call_counts_timed(peers) >= CALL_BASELINE_MIN ? peers : step_baseline(s, end);
+    const uint64_t timed = call_counts_timed(calls), old_timed = call_counts_timed(old);
+    const uint32_t tail_ms = MAX(factor * call_counts_quantile(old, 95), LEAST_TAIL_MS);
+    const struct call_baseline usual = {(double)call_counts_slower(old, tail_ms) /
+                                            (double)MAX(old_timed, 1),
+                                        old_timed},
+                               allowed = {ABOVE_P95, KNOWN_CALLS};
 
     if (l->max_p95_ms == 0)
-        return call_compare_latency(
-            calls, call_counts_timed(peers) >= CALL_BASELINE_MIN ? peers : step_baseline(s, end),
-            factor);
+        return old_timed < CALL_BASELINE_MIN
+                   ? 0
+                   : fmax(call_compare_latency(calls, old, factor),
+                          call_compare_errors(call_counts_slower(calls, tail_ms), timed, usual,
+                                              2 * ABOVE_P95));
     if (call_counts_quantile(calls, 95) <= l->max_p95_ms)
         return 0;
     /* Beyond the limit there is a doubt at least, and in the end no more is needed. */
     return fmax(is_last(s, l) ? CLEAR : CALL_EVIDENCE_DOUBTFUL,
-                call_compare_errors(call_counts_slower(calls, l->max_p95_ms),
-                                    call_counts_timed(calls),
-                                    (struct call_baseline){ABOVE_P95, KNOWN_CALLS}, 0));
+                call_compare_errors(call_counts_slower(calls, l->max_p95_ms), timed, allowed, 0));
 }
 
 /* The first half of a step is left to the warm-up, and a version that is still getting faster has
@@ -136,7 +146,8 @@ static enum step_verdict judge_latency(const struct step *s, const struct step_l
     if (evidence < CALL_EVIDENCE_DOUBTFUL)
         return STEP_GOOD;
     call_counts_add(&recent, &d->latest.own);
-    return is_warm && evidence >= CLEAR && slowness(s, l, end, &recent, CALL_SLOW_FACTOR - 1) > 0
+    return is_warm && evidence >= CLEAR &&
+                   slowness(s, l, end, &recent, CALL_SLOW_FACTOR - 1) >= CALL_EVIDENCE_DOUBTFUL
                ? STEP_SLOW
                : STEP_UNDECIDED;
 }

@@ -42,7 +42,7 @@ enum step_verdict {
     STEP_UNDECIDED,
     STEP_GOOD,
     STEP_FAILS,
-    STEP_REJECTS, /* with a status of 4xx */
+    STEP_REJECTS, /* with a status of 4xx, or a redirect */
     STEP_SLOW,
     /* With these, the step could not be judged in its longest time. */
     STEP_FEW_CALLS,

@@ -50,12 +50,14 @@ static const struct node *own_selector(const struct versions *v)
     return own && own->count > 0 ? own : app;
 }
 
-static void note_subsets(struct versions *v, const struct node *n)
+static void note_names(struct versions *v, const struct node *n)
 {
-    if (str_eq(n->key, STR("subset")) && n->text.n)
-        map_put(&v->named, n->text, v);
+    struct str rest = n->text, name;
+
+    if (str_has_word(STR("subset host name"), n->key) && str_next(&rest, '.', &name))
+        map_put(&v->named, name, v);
     for (n = n->first; n; n = n->next)
-        note_subsets(v, n);
+        note_names(v, n);
 }
 
 void versions_init(struct versions *v, const struct node *service, const struct node *routes,
@@ -81,7 +83,7 @@ void versions_init(struct versions *v, const struct node *service, const struct 
         for (struct node *n = is_own ? node_first(r, "spec.subsets") : NULL; n; n = n->next)
             map_put(&v->subsets, node_text(n, "name"), n);
     }
-    note_subsets(v, routes);
+    note_names(v, routes);
     selector = own_selector(v);
     for (struct node *s = services->first; s; s = s->next) {
         if (node_path(s, "spec.selector.version") &&
@@ -140,14 +142,14 @@ static struct str make_name(struct arena *a, struct str text, unsigned attempt)
 }
 
 struct node *versions_new_document(const struct versions *v, const char *api, const char *kind,
-                                   struct str name, const struct node *others)
+                                   struct str ns, struct str name, const struct node *others)
 {
     struct node *document = node_new(v->arena, NODE_MAP);
     struct map taken = {0};
     unsigned attempt = 1;
 
     for (const struct node *n = others->first; n; n = n->next) {
-        if (str_eq(namespace_of(n), v->ns) && str_eq(node_text(n, "kind"), str_from(kind)))
+        if (str_eq(namespace_of(n), ns) && str_eq(node_text(n, "kind"), str_from(kind)))
             map_put(&taken, node_text(n, "metadata.name"), document);
     }
     while (map_get(&taken, make_name(v->arena, name, attempt)))
@@ -156,7 +158,7 @@ struct node *versions_new_document(const struct versions *v, const char *api, co
     tree_set(v->arena, document, "apiVersion", str_from(api));
     tree_set(v->arena, document, "kind", str_from(kind));
     tree_set(v->arena, document, "metadata.name", make_name(v->arena, name, attempt));
-    tree_set(v->arena, document, "metadata.namespace", v->ns);
+    tree_set(v->arena, document, "metadata.namespace", ns);
     return document;
 }
 
@@ -183,7 +185,7 @@ static struct node *add_service(struct versions *v, const struct node *like, str
 {
     struct arena *a = v->arena;
     struct node *s = versions_new_document(
-        v, "v1", "Service", arena_printf(a, "%.*s-%.*s", STR_ARG(v->name), STR_ARG(version)),
+        v, "v1", "Service", v->ns, arena_printf(a, "%.*s-%.*s", STR_ARG(v->name), STR_ARG(version)),
         v->all_services);
     const struct node *ports = node_path(like, "spec.ports");
 
@@ -200,23 +202,48 @@ static struct node *add_service(struct versions *v, const struct node *like, str
             tree_set_number(a, port, "targetPort", node_uint(n, "targetPort"));
         tree_set(a, port, "appProtocol", arena_lower(a, node_text(n, "protocol")));
     }
+    tree_set(a, s, CREATOR_PATH, STR(CREATOR));
     node_append(v->all_services, s);
     map_put(&v->services, versions_fqdn(v, node_text(s, "metadata.name"), s), s);
     note_change(v, s);
     return s;
 }
 
+static struct node *add_rule(struct versions *v, struct str ns, struct str name, struct str host,
+                             const struct node *like)
+{
+    struct node *rule = versions_new_document(v, "networking.istio.io/v1", "DestinationRule", ns,
+                                              name, v->all_rules);
+
+    if (like)
+        node_set(rule, STR("spec"), node_copy(v->arena, node_path(like, "spec")));
+    tree_set(v->arena, rule, "spec.host", host);
+    tree_set(v->arena, rule, CREATOR_PATH, STR(CREATOR));
+    node_append(v->all_rules, rule);
+    note_change(v, rule);
+    return rule;
+}
+
+/* A new Service gets the DestinationRules of the one that it replaces, which may require TLS. */
 static const struct node *service_for(struct versions *v, struct str host, struct str version)
 {
-    const struct node *like = map_get(&v->services, host);
+    const struct node *like = map_get(&v->services, host), *s;
+    struct str name;
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(&v->services, &i));) {
         if (str_eq(node_text(e->value, "spec.selector.version"), version))
             return e->value;
     }
-    return add_service(
-        v, like ? like : find_named(v->all_services->first, "metadata.name", v->name), version);
+    s = add_service(v, like ? like : find_named(v->all_services->first, "metadata.name", v->name),
+                    version);
+    name = node_text(s, "metadata.name");
+    for (const struct node *r = v->all_rules->first; r; r = r->next) {
+        if (str_eq(host_of_rule(v, r), host) && node_path(r, "spec.trafficPolicy"))
+            tree_remove(node_path(add_rule(v, namespace_of(r), name, versions_fqdn(v, name, s), r),
+                                  "spec.subsets"));
+    }
+    return s;
 }
 
 /* A rule in the service's namespace hides those for all namespaces or for several hosts, so it
@@ -224,7 +251,6 @@ static const struct node *service_for(struct versions *v, struct str host, struc
 static void require_own_rule(struct versions *v)
 {
     const struct node *hidden = NULL;
-    struct node *rule;
     size_t best = 0;
 
     for (const struct node *r = v->all_rules->first; r; r = r->next) {
@@ -242,25 +268,30 @@ static void require_own_rule(struct versions *v)
         hidden = rank > best ? r : hidden;
         best = MAX(best, rank);
     }
-    rule = versions_new_document(v, "networking.istio.io/v1", "DestinationRule", v->name,
-                                 v->all_rules);
-    if (hidden)
-        node_set(rule, STR("spec"), node_copy(v->arena, node_path(hidden, "spec")));
-    tree_set(v->arena, rule, "spec.host", v->fqdn);
-    tree_set(v->arena, rule, CREATOR_PATH, STR(CREATOR));
-    node_append(v->all_rules, rule);
+    (void)add_rule(v, v->ns, v->name, v->fqdn, hidden); /* it is found in the list */
 }
 
-/* A rule that an earlier rollout has made must not grow with every release. */
+/* What rollouts make must not grow with every release. */
+static bool is_unused(const struct versions *v, struct str name, struct str version)
+{
+    return version.n && !map_get(&v->named, name) &&
+           !find_named(node_first(v->service, "endpoints.workloads"), "labels.version", version);
+}
+
+bool versions_is_left_over(const struct versions *v, const struct node *document)
+{
+    const struct str host =
+        node_text(document, node_path(document, "spec.host") ? "spec.host" : "metadata.name");
+    const struct node *s = map_get(&v->services, versions_fqdn(v, host, document));
+
+    return str_eq(node_text(document, CREATOR_PATH), STR(CREATOR)) &&
+           is_unused(v, node_text(s, "metadata.name"), node_text(s, "spec.selector.version"));
+}
+
 static void drop_unused_subsets(const struct versions *v, const struct node *rule)
 {
-    const struct node *instances = node_first(v->service, "endpoints.workloads");
-
     for (struct node *n = node_first(rule, "spec.subsets"); n; n = n->next) {
-        const struct str version = node_text(n, "labels.version");
-
-        if (version.n && !map_get(&v->named, node_text(n, "name")) &&
-            !find_named(instances, "labels.version", version))
+        if (is_unused(v, node_text(n, "name"), node_text(n, "labels.version")))
             tree_remove(n);
     }
 }

@@ -18,7 +18,7 @@ struct versions {
     struct node *all_rules, *all_services; /* lists: DestinationRules; the namespace's Services */
     struct map subsets;                    /* by name */
     struct map services;                   /* that select a version, by FQDN */
-    struct map named;                      /* the subsets that a route names */
+    struct map named;                      /* the subsets and Services that a route may name */
     struct map changed;                    /* the documents to write, by kind, namespace and name */
 };
 
@@ -35,6 +35,8 @@ void versions_set(struct versions *v, const struct node *route, struct node *des
                   struct str version);
 /* Append the documents that versions_set() has made or changed since the last time. */
 void versions_take_changes(struct versions *v, struct node *list);
-/* Return a document in the service's namespace, with a name that no item of `others` has. */
+/* Has a rollout made this Service or DestinationRule for a version that is gone? */
+bool versions_is_left_over(const struct versions *v, const struct node *document);
+/* Return a document with a name that no item of `others` has. */
 struct node *versions_new_document(const struct versions *v, const char *api, const char *kind,
-                                   struct str name, const struct node *others);
+                                   struct str ns, struct str name, const struct node *others);

@@ -39,16 +39,18 @@ static void add_row(const struct rollout *x, struct watch *w, const struct node 
     const struct str version = node_text(row, "version");
     const enum step_end end =
         str_eq(node_text(row, "reporter"), STR("source")) ? STEP_SOURCE : STEP_DESTINATION;
+    const bool is_old = str_eq(version, x->options.from);
+    const uint64_t status = node_uint(row, "status");
+    struct call_counts *counts = is_old ? &out->old[end] : &out->new[end];
 
-    if (node_is_true(row, "tcp") || node_is_true(row, "byAddress") ||
-        node_is_true(row, "isPlain") ||
+    if (!(is_old || str_eq(version, x->options.to)) || node_is_true(row, "tcp") ||
+        node_is_true(row, "byAddress") || node_is_true(row, "isPlain") ||
         node_uint(row, "ageMs") > (uint64_t)(clock_running_ms() - w->start_ms))
         return;
     w->is_estimated |= node_is_true(row, "estimated");
-    if (str_eq(version, x->options.from))
-        call_json_add(&out->old[end], row);
-    else if (str_eq(version, x->options.to))
-        call_json_add(&out->new[end], row);
+    call_json_add(counts, row);
+    if (status / 100 == 3 && status != 304) /* a redirect does not serve the call either */
+        counts->n[COUNTER_CLIENT_ERRORS] += node_uint(row, "requests");
 }
 
 /* Add the calls since the last time. The first time gives those of the last hour. */
@@ -168,22 +170,24 @@ static struct str explain(struct rollout *x, const struct watch *w, enum step_ve
     const struct call_counts *new = &w->step.calls.new[w->end],
                              *old = step_baseline(&w->step, w->end);
     const struct str to = x->options.to, from = x->options.from;
+    const char *when = old == &w->step.past[w->end] ? "before this step " : "";
     const enum counter errors = verdict == STEP_FAILS ? COUNTER_FAILED : COUNTER_CLIENT_ERRORS;
     struct arena *a = &x->call.arena;
 
     if (verdict == STEP_FAILS || verdict == STEP_REJECTS)
-        return arena_printf(a, "%.*s %s %.1f%% of calls, and %.*s %.1f%%; see weft %s", STR_ARG(to),
-                            verdict == STEP_FAILS ? "fails" : "gives a status of 4xx to",
-                            100 * step_share(new, errors), STR_ARG(from),
+        return arena_printf(a, "%.*s %s %.1f%% of calls, and %s%.*s %.1f%%; see weft %s",
+                            STR_ARG(to), verdict == STEP_FAILS ? "fails" : "rejects or redirects",
+                            100 * step_share(new, errors), when, STR_ARG(from),
                             100 * step_share(old, errors),
                             verdict == STEP_FAILS ? "failures" : "top");
     if (verdict == STEP_SLOW && x->options.limits.max_p95_ms)
         return arena_printf(a, "the 95th percentile of %.*s is above %u ms", STR_ARG(to),
                             x->options.limits.max_p95_ms);
     if (verdict == STEP_SLOW)
-        return arena_printf(a, "%.*s takes %u ms for a usual call, and %.*s %u ms", STR_ARG(to),
-                            call_counts_quantile(new, 50), STR_ARG(from),
-                            call_counts_quantile(old, 50));
+        return arena_printf(
+            a, "%.*s is slow, with p50 %u ms and p95 %u ms; %s%.*s had %u and %u ms", STR_ARG(to),
+            call_counts_quantile(new, 50), call_counts_quantile(new, 95), when, STR_ARG(from),
+            call_counts_quantile(old, 50), call_counts_quantile(old, 95));
     if (verdict == STEP_FEW_CALLS)
         return arena_printf(a,
                             "%.*s got too few calls to judge it, %llu of %llu; raise --each or "

@@ -35,7 +35,8 @@ struct running {
     int64_t deadline_ms; /* by the wall clock */
 };
 
-/* A revision that is no longer kept is long past. */
+/* A revision that is no longer kept is long past. Nobody watches a step that a rollback or a revert
+ * has brought back. */
 static struct running *find_running(const struct server_state *s, struct arena *a)
 {
     size_t count;
@@ -56,7 +57,8 @@ static struct running *find_running(const struct server_state *s, struct arena *
         r.route = revision_get(s->revisions, kind, m->ns, m->name);
         if (!r.annotation || !r.route)
             continue;
-        if (revision_find(s->revisions, r.route->revision, a, &e, &ignored) == 0)
+        if (revision_find(s->revisions, r.route->revision, a, &e, &ignored) == 0 &&
+            !str_eq(e.action, STR("rollback")))
             r.deadline_ms =
                 e.at_ms + (int64_t)MIN(node_uint(r.annotation, "seconds"), SECONDS_MAX) * 1000;
         first = ARENA_NEW(a, struct running);

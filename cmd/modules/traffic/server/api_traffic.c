@@ -1,8 +1,10 @@
 /* Collects the agents' counts of calls, keeps their history, and finds incidents in it. */
 #include "cmd/modules/traffic/server/bypass_warning.h"
 #include "cmd/modules/traffic/server/traffic.h"
+#include "cmd/operation/tree.h"
 #include "cmd/server/api/call/api_call.h"
 #include "cmd/server/api/dispatch/peer_query.h"
+#include "cmd/server/auth/read_access.h"
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/limits.h"
@@ -105,6 +107,52 @@ static void on_paths(void *arg, const struct node *answer)
     arena_done(&a);
 }
 
+/* Respond with the counts alone, since the rest may name the callers of other namespaces. */
+static void on_own_answer(void *arg, const struct node *answer)
+{
+    const struct str shown =
+        STR("service host reporter version requests failed refused "
+            "clientErrors sumMs latency status byAddress isPlain ageMs estimated");
+    struct node *own;
+    struct arena a;
+
+    arena_init(&a);
+    own = node_copy(&a, answer);
+    tree_put(own, STR("facts"), NULL);
+    for (struct node *n = node_first(own, "next"); n; n = n->next)
+        tree_remove(n->text.n ? NULL : n); /* every host with Envoy has an empty one */
+    for (struct node *row = node_first(own, "services"); row; row = row->next) {
+        if (node_is_true(row, "tcp")) /* an agent adds its older connections of any service */
+            tree_remove(row);
+        for (struct node *n = row->first; n; n = n->next)
+            tree_remove(str_has_word(shown, n->key) ? NULL : n);
+    }
+    on_answer(arg, own);
+    arena_done(&a);
+}
+
+/* Who reads only some namespaces may ask their hosts for the summary of one of their services. */
+static bool limit_to_own(struct api_call *c, struct node *body, const struct record_query *q)
+{
+    struct node *hosts = node_new(&c->arena, NODE_LIST);
+    struct str rest = q->service, name, ns;
+    const struct registry_host *h;
+
+    if (!q->is_summary || !str_cut(&rest, '.', &name) || !str_cut(&rest, '.', &ns) ||
+        !str_starts(rest, STR("svc.")) || !read_access_allows(&c->caller, ns))
+        return false;
+    for (const struct node *n = body->first; n; n = n->next) {
+        if (!str_has_word(STR("summary service edges after"), n->key))
+            return false;
+    }
+    for (size_t i = 0; (h = registry_host_each(c->server->registry, &i));) {
+        if (read_access_allows_host(&c->caller, c->server->registry, h->id))
+            node_append(hosts, node_string(&c->arena, arena_str(&c->arena, h->id)));
+    }
+    node_set(body, STR("hosts"), hosts);
+    return true;
+}
+
 /* Returns false after it has responded. */
 static bool check_hosts(struct api_call *c, const struct node *hosts)
 {
@@ -156,6 +204,10 @@ static void api_requests(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
+    if (c->caller.reads_own && !limit_to_own(c, body, &query)) {
+        api_refuse_reading(c);
+        return;
+    }
     if (record_query_reveals_paths(&query) && c->caller.role != ROLE_ADMIN) {
         reply_problem(c->r, 403, "Forbidden", "only the admin role may search by path");
         return;
@@ -163,7 +215,10 @@ static void api_requests(struct api_call *c)
     if (!check_hosts(c, node_get(body, STR("hosts"))))
         return;
     c->r->user = question_ask(c->api->questions, body, &query, c->caller.role == ROLE_ADMIN,
-                              query.wants_paths ? on_paths : on_answer, c->r);
+                              c->caller.reads_own ? on_own_answer
+                              : query.wants_paths ? on_paths
+                                                  : on_answer,
+                              c->r);
     if (!c->r->user) {
         serve_header(c->r, "retry-after", STR("1"));
         reply_problem(c->r, 503, "Service Unavailable", "too many questions to agents at a time");
@@ -217,7 +272,7 @@ static const struct api_route routes[] = {
      .summary = "List the incidents in the traffic", .query = api_findings_query},
     {"POST", "/v1/requests", ACCESS_VIEW, api_requests, .body_max = REQUESTS_BODY_BYTES,
      .summary = "Query the recent requests of all agents", .place = API_ANY_SERVER, .body = api_requests_body,
-     .only_reads = true},
+     .only_reads = true, .filters = true},
     {0},
 };
 /* clang-format on */

@@ -17,6 +17,7 @@ struct day {
     /* Of the new version. */
     double more_failures, rejections;
     double slower;            /* more times as slow */
+    double stalls;            /* the share that takes two seconds more */
     double cold, half_life_s; /* likewise, at its start */
     unsigned cold_failures;   /* of its first calls */
     bool retries;             /* callers see no failure */
@@ -36,7 +37,8 @@ static void add_call(const struct day *d, bool is_new, unsigned now_s, unsigned 
 {
     const double cold = d->cold > 0 ? d->cold * exp2(-(double)now_s / d->half_life_s) : 0;
     const double ms = d->usual_ms * exp2(2 * (uniform(rng) + uniform(rng) - 1)) *
-                      (uniform(rng) < 0.02 ? 20 : 1) * (is_new ? 1 + d->slower + cold : 1);
+                          (uniform(rng) < 0.02 ? 20 : 1) * (is_new ? 1 + d->slower + cold : 1) +
+                      (is_new && d->stalls > 0 && uniform(rng) < d->stalls ? 2000 : 0);
     const bool fails = uniform(rng) < d->failures + (is_new ? d->more_failures : 0) ||
                        (now_s > 60 && now_s <= 60 + d->outage_s) ||
                        (is_new && (*new_calls)++ < d->cold_failures && now_s <= PERIOD_S);
@@ -130,6 +132,7 @@ TEST(bad_versions_are_taken_back_at_the_first_step)
         {"it answers 404", 10, 20, .rejections = 0.5, .verdict = STEP_REJECTS},
         {"ten times as slow", 10, 20, .slower = 9, .verdict = STEP_SLOW},
         {"slow, with few calls", 4, 20, .slower = 9, .verdict = STEP_SLOW},
+        {"one call in five is slow", 10, 20, .stalls = 0.2, .verdict = STEP_SLOW},
         {"above the limit", 10, 100, .slower = 2, .max_p95_ms = 300, .verdict = STEP_SLOW},
     };
 
