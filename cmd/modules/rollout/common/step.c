@@ -130,7 +130,7 @@ static double slowness(const struct step *s, const struct step_limits *l, enum s
 }
 
 /* The first half of a step is left to the warm-up, and a version that is still getting faster has
- * more time. Its latest calls may be few, so they only need to look slow. */
+ * more time. Its latest calls may be few, so in the end they only need to look slow. */
 static enum step_verdict judge_latency(const struct step *s, const struct step_limits *l,
                                        enum step_end end)
 {
@@ -138,18 +138,19 @@ static enum step_verdict judge_latency(const struct step *s, const struct step_l
     const struct call_counts *late =
         call_counts_timed(&d->late.own) >= CALL_BASELINE_MIN ? &d->late.own : &s->calls.new[end];
     const double evidence = slowness(s, l, end, late, CALL_SLOW_FACTOR);
-    const bool is_warm = is_last(s, l) || scaled_ms(s, l) - d->faster_ms >= DEPLOY_WARMUP_MS / 2;
+    const bool is_warm = scaled_ms(s, l) - d->faster_ms >= DEPLOY_WARMUP_MS / 2;
     struct call_counts recent = d->earlier.own;
+    bool is_still_slow;
 
     if (s->counted_ms < l->each_ms)
         return STEP_UNDECIDED;
     if (evidence < CALL_EVIDENCE_DOUBTFUL)
         return STEP_GOOD;
     call_counts_add(&recent, &d->latest.own);
-    return is_warm && evidence >= CLEAR &&
-                   slowness(s, l, end, &recent, CALL_SLOW_FACTOR - 1) >= CALL_EVIDENCE_DOUBTFUL
-               ? STEP_SLOW
-               : STEP_UNDECIDED;
+    is_still_slow =
+        is_last(s, l) ? slowness(s, l, end, &recent, CALL_SLOW_FACTOR - 1) >= CALL_EVIDENCE_DOUBTFUL
+                      : is_warm && slowness(s, l, end, &recent, CALL_SLOW_FACTOR) >= CLEAR;
+    return evidence >= CLEAR && is_still_slow ? STEP_SLOW : STEP_UNDECIDED;
 }
 
 enum step_verdict step_judge(const struct step *s, const struct step_limits *l, enum step_end *end)
