@@ -16,7 +16,7 @@ LONGER = {
     "cmd/modules/acme/server/acme_parts.h RETRY_MS": "public authorities allow only a few failed orders in an hour",
     "cmd/modules/acme/server/acme_schedule.c RETRY_MAX_MS": "the same",
     "cmd/modules/notify/server/alerts.h ALERT_RETRY_MS": "it is the end of the tries, and no pause",
-    "cmd/modules/notify/server/notifier.c NOTIFIER_PAUSE_MAX_MS": "the receiver was reached, and may show each copy",
+    "cmd/modules/notify/server/notifier.c NOTIFIER_PAUSE_MAX_MS": "no call needs it, and each copy may be shown",
     "cmd/modules/providers/server/providers.c RETRY_MAX_MS": "a refused token causes a try after PAUSE_MS",
     "cmd/server/session/steering.c ASK_AGAIN_MS": "the agent has a session",
     "cmd/server/session/steering.c RESIGN_MS": "another server writes, and the rest ends when the links work",

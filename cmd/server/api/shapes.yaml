@@ -363,13 +363,12 @@ DELETE /v1/notifications:
   200:
     removed: boolean
 POST /v1/notifications/test:
-  200:
-    sent: boolean
+  200: Empty
   424: {application/problem+json: Problem}
 
 Notifications:
   receiver: string. The host and port of the URL.
-  format: (alertmanager|slack|text)
+  format: (alertmanager|text)
   wait: string. A duration.
   heartbeat?: string. The host and port of its URL.
 

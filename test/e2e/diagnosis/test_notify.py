@@ -1,8 +1,8 @@
 """The server tells a receiver when a problem or an incident begins and ends. alerts_test.c has the rules in time."""
 
-import base64
 import json
 import shutil
+import tarfile
 
 import pytest
 from conftest import APP
@@ -23,7 +23,7 @@ class Hook(http.server.BaseHTTPRequestHandler):
         body, refuses = self.rfile.read(int(self.headers["content-length"])).decode(), os.path.exists("refuse")
         if not refuses:
             with open("posts", "a") as f:
-                f.write(json.dumps({"path": self.path, "user": self.headers["authorization"], "body": body}) + "\\n")
+                f.write(json.dumps({"path": self.path, "body": body}) + "\\n")
         self.send_response(307 if refuses else 200)
         self.send_header("location", self.path)
         self.end_headers()
@@ -107,7 +107,8 @@ def test_the_commands_of_the_manual_do_what_it_says(m):
 def test_bad_settings_change_nothing(m):
     weft(m.control, "notify", "set", m.receiver.url)
     before = m.api("GET", "/v1/status")[1]["notifications"]
-    for bad in (f"a/{SECRET}", f"--heartbeat a/{SECRET}", "--wait 0s", "--wait 2h", "--format xml", "@missing"):
+    urls = (f"a/{SECRET}", f"--heartbeat a/{SECRET}", m.receiver.url.replace("//", f"//ann:{SECRET}@"))
+    for bad in (*urls, "--wait 0s", "--wait 2h", "--format xml", "@missing"):
         done = m.control.weft("notify", "set", *bad.split())
         assert done.returncode and SECRET not in done.stdout + done.stderr, bad
     assert m.api("GET", "/v1/status")[1]["notifications"] == before
@@ -115,7 +116,7 @@ def test_bad_settings_change_nothing(m):
 
 def test_a_cause_is_told_once_although_the_receiver_fails_and_the_server_restarts(m):
     r, path, refuse = m.receiver, f"/{SECRET}", m["outside"].dir / "refuse"
-    url = r.url.replace("//", f"//ann:{SECRET}%21@") + path
+    url = r.url + path
     said = weft(m.control, "notify", "set", "@-", "--wait", "1s", "--heartbeat", r.url + "/alive", text=url + "\n")
     refuse.touch()
     m["shop"].agent.kill()
@@ -123,13 +124,17 @@ def test_a_cause_is_told_once_although_the_receiver_fails_and_the_server_restart
     failed = m.control.weft("notify", "test")
     assert failed.returncode and "status 307" in failed.stderr
     said += failed.stderr + weft(m.control, "status", code=1, says="weft notify test")
-    said += weft(m.control, "get", "audit", "-o", "json", says="notify.set") + m.server_process.text()
-    assert SECRET not in said
+    said += weft(m.control, "get", "audit", "-o", "json", says="notify.set")
+    report, backup = (m.control.dir / name for name in ("report.tar", "backup"))
+    said += weft(m.control, "report", "-f", str(report)) + weft(m.control, "backup", str(backup))
+    with tarfile.open(report) as tar:
+        reported = "".join(tar.extractfile(part).read().decode(errors="replace") for part in tar if part.isfile())
+    assert "notify-failed" in reported
+    assert SECRET not in said + reported + m.server_process.text()
     refuse.unlink()
     weft(m.control, "notify", "test")
     alert = r.wait(path, "firing", code="host-away", host="shop")
     assert "weft host remove shop" in alert["annotations"]["action"]
-    assert r.posts(path)[0]["user"] == "Basic " + base64.b64encode(f"ann:{SECRET}!".encode()).decode()
     r.wait_beats(2)
     assert m.api("GET", "/v1/status")[1]["problemCodes"] == []
     m.server_process.stop()
@@ -141,7 +146,7 @@ def test_a_cause_is_told_once_although_the_receiver_fails_and_the_server_restart
 
 
 def test_an_incident_is_told_with_its_revision_in_a_chat(m):
-    weft(m.control, "notify", "set", m.receiver.url + "/chat", "--format", "slack", "--wait", "1s")
+    weft(m.control, "notify", "set", m.receiver.url + "/chat", "--format", "text", "--wait", "1s")
     route = {"route": [{"destination": {"host": "web", "subset": "none"}}]}
     subsets = [{"name": "none", "labels": {"version": "none"}}]
     m.wait_service(m["shop"], "http://web:8080/")
@@ -153,7 +158,7 @@ def test_an_incident_is_told_with_its_revision_in_a_chat(m):
     def probe():
         m["shop"].many("http://web:8080/", 5)
         texts = [json.loads(post["body"])["text"] for post in m.receiver.posts("/chat")]
-        return [text for text in texts if "CRITICAL" in text]
+        return [text for text in texts if "critical in " in text]
 
     text = wait_until("the incident is told", probe, 120, every=0.3)[0]
     assert f"just after revision {m.revision()} (" in text and "\nnext: " in text and "web.default" in text

@@ -99,8 +99,8 @@ static int off_run(const struct args *a)
 }
 
 static const struct flag set_flags[] = {
-    {"format", 0, FLAG_TEXT, "alertmanager|slack|text",
-     "The JSON of Alertmanager's webhook (default), text in Slack's JSON, or plain text."},
+    {"format", 0, FLAG_TEXT, "alertmanager|text",
+     "The JSON of Alertmanager's webhook (default), or a text for chat rooms."},
     {"wait", 0, FLAG_TEXT, "DURATION",
      "How long a problem must last, and then be gone, before a message says so (default 5m)."},
     {"heartbeat", 0, FLAG_TEXT, "URL", "Also post to this URL every minute; off ends that."},
@@ -117,7 +117,7 @@ static const struct command commands[] = {
      "A URL is a secret, of which weft shows only the host and port. To keep it out of the shell's "
      "history, give @FILE in its place, or @- for standard input.\n\n"
      "  weft notify set https://alerts.example.com/hook\n"
-     "  weft notify set @slack.url --format slack\n"
+     "  weft notify set @slack.url --format text\n"
      "  weft notify set --heartbeat https://hc-ping.com/KEY",
      set_flags, COUNT(set_flags), 0, 1, set_run},
     {"notify test", "[flags]", "Send a test message to the receiver of notifications.",

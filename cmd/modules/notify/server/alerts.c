@@ -1,13 +1,12 @@
 #include "cmd/modules/notify/server/alerts.h"
 
-#include "mesh/base/hash.h"
+#include "cmd/common/tell.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 
-#define DECAY             10 /* a cause that is rarer than a tenth of the time never fires */
-#define DOUBLINGS         3u /* of the time for which a cause that keeps returning must be gone */
-#define REMEMBERED_WAITS  12 /* a cause that returns within so many waits is a relapse */
-#define FINGERPRINT_BYTES 8u
+#define URGENT_MS        60000 /* the longest wait of a critical cause */
+#define DECAY            10    /* a cause that is rarer than a tenth of the time is never due */
+#define DOUBLINGS        3u    /* of the time for which a cause that keeps returning must be gone */
+#define REMEMBERED_WAITS 12    /* a cause that returns within so many waits is a relapse */
 
 static void drop(struct alerts *all, struct str key)
 {
@@ -15,8 +14,6 @@ static void drop(struct alerts *all, struct str key)
 
     for (size_t i = 0; i < FACTS; i++)
         str_free(x->facts[i]);
-    str_free(x->fingerprint);
-    str_free(x->group);
     mem_free(x);
 }
 
@@ -31,62 +28,17 @@ void alerts_done(struct alerts *all)
     *all = (struct alerts){0};
 }
 
-/* ---- following the causes ---- */
-
-/* Is it a control character, a line separator, or one that changes the direction of writing? */
-static bool is_control(struct str c)
-{
-    const unsigned char *b = (const unsigned char *)c.p;
-
-    if (c.n == 3 && b[0] == 0xe2)
-        return (b[1] == 0x80 && b[2] >= 0xa8 && b[2] <= 0xae) ||
-               (b[1] == 0x81 && b[2] >= 0xa6 && b[2] <= 0xa9);
-    return b[0] < ' ' || b[0] == 0x7f || (c.n == 2 && b[0] == 0xc2 && b[1] < 0xa0);
-}
-
 static void set_fact(struct alert *x, size_t fact, struct str text)
 {
     struct buf line;
 
-    buf_init(&line, ALERT_TEXT_MAX + 8);
-    while (text.n > 0 && line.n < ALERT_TEXT_MAX) {
-        const struct str c = str_sub(text, 0, str_utf8(text));
-
-        buf_add(&line, c.n == 0 || is_control(c) ? STR("?") : c);
-        text = str_sub(text, MAX(c.n, 1), text.n);
-    }
-    buf_adds(&line, text.n > 0 ? "..." : "");
-    str_replace(&x->facts[fact], buf_str(&line));
+    buf_init(&line, SIZE_MAX);
+    tell_escape(&line, text);
+    str_replace(&x->facts[fact], str_sub(buf_str(&line), 0, ALERT_TEXT_MAX));
     buf_done(&line);
 }
 
-static void see(struct alert *x, const struct cause *c, const struct alerts_round *r)
-{
-    const bool begins = !x->due && x->lasted_ms == 0;
-    const bool may_change = !x->told || (x->told == ALERT_WARNING && c->is_critical);
-
-    if (x->is_seen)
-        return;
-    x->is_seen = true;
-    if (c->is_victim) {
-        x->lasted_ms = x->critical_ms = 0;
-        return;
-    }
-    if (begins) {
-        x->since_ms = c->since_ms ? c->since_ms : r->wall_ms;
-        set_fact(x, FACT_REVISION, r->revision);
-    }
-    for (size_t i = 0; i < FACTS && may_change && !x->sending; i++) {
-        if (i != FACT_REVISION || c->facts[i].n > 0)
-            set_fact(x, i, c->facts[i]);
-    }
-    x->lasted_ms += begins ? 1 + r->elapsed_ms / 2 : r->elapsed_ms;
-    x->critical_ms += c->is_critical ? r->elapsed_ms : 0;
-    if (c->is_critical && x->critical_ms >= MIN(r->wait_ms, ALERT_URGENT_MS))
-        x->due = ALERT_CRITICAL;
-    else if (!x->due && !c->is_critical && x->lasted_ms >= r->wait_ms)
-        x->due = ALERT_WARNING;
-}
+/* ---- following the causes ---- */
 
 static struct str subject_of(const struct str facts[FACTS], struct arena *a)
 {
@@ -103,28 +55,9 @@ static size_t count_alike(struct map *counts, struct str code)
     return count;
 }
 
-static struct alert *add(struct alerts *all, struct str key, struct str fingerprint)
-{
-    struct alert *x = MEM_NEW(struct alert);
-
-    x->fingerprint = str_copy(fingerprint);
-    map_put(&all->by_key, key, x);
-    return x;
-}
-
-/* A digest, so that keys are short and plain. */
-static struct str key_of(const struct cause *c, struct arena *a)
-{
-    uint8_t hash[HASH_BYTES];
-
-    hash_sha256(c->key, hash);
-    return arena_hex(a, hash, FINGERPRINT_BYTES);
-}
-
 /* Give the causes that have no alert one. If a cause with the same subject has vanished in this
  * very round, only its wording has changed. */
-static void see_new(struct alerts *all, const struct cause *c, const struct alerts_round *r,
-                    struct arena *a)
+static void add_new(struct alerts *all, const struct causes *causes, bool may_add, struct arena *a)
 {
     struct map vanished = {0}, counts = {0};
     const struct map_entry *e;
@@ -132,137 +65,130 @@ static void see_new(struct alerts *all, const struct cause *c, const struct aler
     for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
         const struct alert *x = e->value;
 
-        if (x->is_seen || x->due)
+        if (map_get(&causes->by_key, e->key))
             (void)count_alike(&counts, x->facts[FACT_CODE]);
-        if (!x->is_seen && x->absent_ms == 0)
+        else if (x->absent_ms == 0)
             map_put(&vanished, subject_of(x->facts, a), arena_copy(a, e->key.p, e->key.n + 1));
     }
-    for (all->left_out = 0; c; c = c->next) {
-        const struct str key = key_of(c, a);
+    all->left_out = 0;
+    for (size_t i = 0; (e = map_each(&causes->by_key, &i));) {
+        const struct cause *c = e->value;
         const char *former;
-        struct alert *x;
 
-        if (c->is_victim || map_get(&all->by_key, key))
+        if (map_get(&all->by_key, e->key))
             continue;
         former = map_del(&vanished, subject_of(c->facts, a));
-        x = former ? map_del(&all->by_key, str_from(former)) : NULL;
-        if (x)
-            map_put(&all->by_key, key, x);
-        else if (!r->takes_new)
-            continue;
-        else if (count_alike(&counts, c->facts[FACT_CODE]) <= ALERTS_ALIKE_MAX &&
+        if (former)
+            map_put(&all->by_key, e->key, map_del(&all->by_key, str_from(former)));
+        else if (may_add && count_alike(&counts, c->facts[FACT_CODE]) <= ALERTS_ALIKE_MAX &&
                  all->by_key.count < ALERTS_MAX)
-            x = add(all, key, key);
-        if (x)
-            see(x, c, r);
-        else
+            map_put(&all->by_key, e->key, MEM_NEW(struct alert));
+        else if (may_add)
             all->left_out++;
     }
     map_done(&counts);
     map_done(&vanished);
 }
 
+/* Receivers know an alert by its labels. So once it is due, it changes only to become critical. */
+static void see(struct alert *x, const struct cause *c, const struct alerts_round *r)
+{
+    const bool is_critical = facts_are_critical(c->facts);
+
+    x->absent_ms = 0;
+    x->lasted_ms += r->elapsed_ms;
+    set_fact(x, FACT_UNTIL, r->time);
+    if (x->news || (x->state != ALERT_PENDING && (!is_critical || facts_are_critical(x->facts))))
+        return;
+    for (size_t i = 0; i < FACT_UNTIL; i++) {
+        if (i < FACT_REVISION || c->facts[i].n > 0)
+            set_fact(x, i, c->facts[i]);
+    }
+    if (x->state != ALERT_PENDING ||
+        x->lasted_ms >= MIN(r->wait_ms, is_critical ? URGENT_MS : INT64_MAX))
+        x->state = ALERT_DUE;
+}
+
 /* Note that the cause is absent. Returns false if the alert is no longer needed. */
 static bool miss(struct alert *x, const struct alerts_round *r)
 {
-    x->absent_ms += MAX(r->elapsed_ms, 1);
-    x->lasted_ms = MAX(x->lasted_ms - r->elapsed_ms / DECAY, 0);
-    x->critical_ms = MAX(x->critical_ms - r->elapsed_ms / DECAY, 0);
-    if (x->due || x->sending)
+    x->absent_ms += r->elapsed_ms;
+    x->lasted_ms = x->absent_ms < r->wait_ms ? MAX(x->lasted_ms - r->elapsed_ms / DECAY, 0) : 0;
+    if (x->state != ALERT_PENDING || x->news)
         return x->absent_ms < ALERT_RETRY_MS;
-    if (x->absent_ms >= r->wait_ms)
-        x->lasted_ms = x->critical_ms = 0;
     return x->lasted_ms > 0 || (x->relapses > 0 && x->absent_ms < REMEMBERED_WAITS * r->wait_ms);
 }
 
-void alerts_observe(struct alerts *all, const struct causes *causes,
-                    const struct alerts_round *round)
+void alerts_observe(struct alerts *all, const struct causes *causes, const struct alerts_round *r)
 {
     const struct map_entry *e;
     struct arena a;
 
     arena_init(&a);
-    for (size_t i = 0; (e = map_each(&all->by_key, &i));)
-        ((struct alert *)e->value)->is_seen = false;
-    for (const struct cause *c = causes->first; c; c = c->next) {
-        struct alert *x = map_get(&all->by_key, key_of(c, &a));
-
-        if (x)
-            see(x, c, round);
-    }
-    see_new(all, causes->first, round, &a);
-    for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
-        struct alert *x = e->value;
-
-        if (x->is_seen || (x->due && map_get(&causes->silent_hosts, x->facts[FACT_HOST]))) {
-            x->absent_ms = 0;
-            x->until_ms = round->wall_ms;
-        } else if (!miss(x, round)) {
-            drop(all, e->key);
-        }
-    }
+    add_new(all, causes, !r->is_replaced, &a);
     arena_done(&a);
+    for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
+        const struct cause *c = map_get(&causes->by_key, e->key);
+        struct alert *x = e->value;
+        bool is_needed = true;
+
+        if (c && x->state == ALERT_PENDING && x->lasted_ms == 0) {
+            set_fact(x, FACT_FINGERPRINT, e->key);
+            set_fact(x, FACT_SINCE, r->time);
+            set_fact(x, FACT_REVISION, causes->revision);
+        }
+        if (c)
+            see(x, c, r);
+        else if (x->state == ALERT_PENDING || (!map_get(&causes->undecided, e->key) &&
+                                               !map_get(&causes->undecided, x->facts[FACT_HOST])))
+            is_needed = miss(x, r);
+        if (!is_needed || (r->is_replaced && (x->facts[FACT_GROUP].n == 0 || x->is_stored)))
+            drop(all, e->key);
+    }
 }
 
 /* ---- messages ---- */
 
-static int64_t quiet_ms(const struct alert *x, int64_t wait_ms)
+static enum alert_news news_of(const struct alert *x, int64_t wait_ms)
 {
-    return wait_ms * (1 << MIN(x->relapses, DOUBLINGS));
-}
-
-static bool has_ended(const struct alert *x, int64_t quiet)
-{
-    return x->due && x->absent_ms >= quiet;
-}
-
-/* Return an alert that needs a message, if possible one that fires; or NULL. */
-static const struct alert *find_news(const struct alerts *all, int64_t wait_ms)
-{
-    const struct alert *ended = NULL;
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
-        const struct alert *x = e->value;
-
-        if (has_ended(x, quiet_ms(x, wait_ms)))
-            ended = ended ? ended : x;
-        else if (x->due > x->told)
-            return x;
-    }
-    return ended;
+    if (x->state != ALERT_PENDING && x->absent_ms >= wait_ms * (1 << MIN(x->relapses, DOUBLINGS)))
+        return NEWS_ENDED;
+    return x->state == ALERT_DUE ? NEWS_BEGAN : NEWS_NONE;
 }
 
 /* One fault often shows as several causes, which begin and end at about the same time. So those
- * that are nearly due go along. */
-static enum alert_state news_of(const struct alert *x, bool resolves, int64_t wait_ms)
+ * that nearly have the same news go along. */
+static bool goes_along(const struct alert *x, enum alert_news news, int64_t wait_ms)
 {
-    if (resolves)
-        return has_ended(x, quiet_ms(x, wait_ms) / 2) ? ALERT_RESOLVED : ALERT_PENDING;
-    if (x->due > x->told && !has_ended(x, quiet_ms(x, wait_ms)))
-        return x->due;
-    if (!x->due && x->is_seen && x->lasted_ms >= MIN(wait_ms, ALERT_URGENT_MS) / 4)
-        return x->critical_ms > 0 ? ALERT_CRITICAL : ALERT_WARNING;
-    return ALERT_PENDING;
+    if (news == NEWS_ENDED)
+        return news_of(x, wait_ms / 2) == NEWS_ENDED;
+    if (x->state == ALERT_PENDING)
+        return x->absent_ms == 0 && x->lasted_ms >= MIN(wait_ms, URGENT_MS) / 4;
+    return news_of(x, wait_ms) == NEWS_BEGAN;
 }
 
 bool alerts_choose(struct alerts *all, int64_t wait_ms)
 {
-    const struct alert *first = find_news(all, wait_ms);
+    enum alert_news news = NEWS_NONE;
     const struct map_entry *e;
 
-    if (!first)
-        return false;
-    str_replace(&all->group, first->told ? first->group : first->fingerprint);
-    for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
+    /* A beginning is more urgent than an end. */
+    for (size_t i = 0; news != NEWS_BEGAN && (e = map_each(&all->by_key, &i));) {
+        const struct alert *x = e->value;
+
+        if (news_of(x, wait_ms)) {
+            news = news_of(x, wait_ms);
+            str_replace(&all->group, x->facts[FACT_GROUP].n > 0 ? x->facts[FACT_GROUP] : e->key);
+        }
+    }
+    for (size_t i = 0; news && (e = map_each(&all->by_key, &i));) {
         struct alert *x = e->value;
 
-        if (!x->told)
-            str_replace(&x->group, all->group);
-        if (str_eq(x->group, all->group))
-            x->sending = news_of(x, has_ended(first, quiet_ms(first, wait_ms)), wait_ms);
+        if ((x->facts[FACT_GROUP].n == 0 || str_eq(x->facts[FACT_GROUP], all->group)) &&
+            goes_along(x, news, wait_ms))
+            x->news = news;
     }
-    return true;
+    return news != NEWS_NONE;
 }
 
 void alerts_end_message(struct alerts *all, bool is_delivered)
@@ -272,16 +198,17 @@ void alerts_end_message(struct alerts *all, bool is_delivered)
     for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
         struct alert *x = e->value;
 
-        if (is_delivered && x->sending == ALERT_RESOLVED) {
-            x->due = x->told = ALERT_PENDING;
-            x->lasted_ms = x->critical_ms = 0;
-            x->relapses++;
-        } else if (is_delivered && x->sending) {
-            x->told = x->sending;
-            x->due = MAX(x->due, x->told);
+        if (is_delivered && x->news == NEWS_BEGAN) {
+            x->state = ALERT_TOLD;
             x->is_stored = false;
+            set_fact(x, FACT_GROUP, all->group);
+        } else if (is_delivered && x->news == NEWS_ENDED) {
+            x->state = ALERT_PENDING;
+            x->lasted_ms = 0;
+            x->relapses++;
+            set_fact(x, FACT_GROUP, STR_NONE);
         }
-        x->sending = ALERT_PENDING;
+        x->news = NEWS_NONE;
     }
 }
 
@@ -291,19 +218,13 @@ void alerts_encode(const struct alerts *all, struct json_writer *w)
 {
     const struct map_entry *e;
 
-    json_array(w, NULL);
+    json_object(w, NULL);
     for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
         const struct alert *x = e->value;
 
-        if (!x->told)
+        if (x->state != ALERT_TOLD)
             continue;
-        json_object(w, NULL);
-        json_str(w, "key", e->key);
-        json_str(w, "fingerprint", x->fingerprint);
-        json_str(w, "group", x->group);
-        json_int(w, "since_ms", x->since_ms);
-        json_int(w, "until_ms", x->until_ms);
-        json_bool(w, "critical", x->told == ALERT_CRITICAL);
+        json_object(w, str_cstr(e->key));
         for (size_t k = 0; k < FACTS; k++)
             json_str_if(w, fact_names[k], x->facts[k]);
         json_end(w);
@@ -311,40 +232,18 @@ void alerts_encode(const struct alerts *all, struct json_writer *w)
     json_end(w);
 }
 
-void alerts_decode(struct alerts *all, const struct node *list)
+void alerts_decode(struct alerts *all, const struct node *stored)
 {
-    for (const struct node *n = list->first; n && all->by_key.count < ALERTS_MAX; n = n->next) {
-        struct alert *x;
+    for (const struct node *n = stored->first; n && all->by_key.count < ALERTS_MAX; n = n->next) {
+        struct alert *x = map_get(&all->by_key, n->key);
 
-        if (map_get(&all->by_key, node_text(n, "key")))
-            continue;
-        x = add(all, node_text(n, "key"), node_text(n, "fingerprint"));
-        x->group = str_copy(node_text(n, "group"));
-        x->since_ms = (int64_t)node_uint(n, "since_ms");
-        x->until_ms = (int64_t)node_uint(n, "until_ms");
-        x->due = x->told = node_is_true(n, "critical") ? ALERT_CRITICAL : ALERT_WARNING;
+        if (!x) {
+            x = MEM_NEW(struct alert);
+            x->state = ALERT_TOLD;
+            for (size_t k = 0; k < FACTS; k++)
+                set_fact(x, k, node_text(n, fact_names[k]));
+            map_put(&all->by_key, n->key, x);
+        }
         x->is_stored = true;
-        for (size_t k = 0; k < FACTS; k++)
-            set_fact(x, k, node_text(n, fact_names[k]));
-    }
-}
-
-void alerts_mark_stored(struct alerts *all)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&all->by_key, &i));)
-        ((struct alert *)e->value)->is_stored = true;
-}
-
-void alerts_hand_over(struct alerts *all)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
-        const struct alert *x = e->value;
-
-        if (!x->told || x->is_stored)
-            drop(all, e->key);
     }
 }

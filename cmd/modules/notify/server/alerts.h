@@ -1,6 +1,6 @@
 /* Decides which causes a receiver has to be told of. An alert follows one cause:
  *
- *     pending -> (it has lasted for `wait_ms`) firing -> (it has been gone as long) resolved
+ *     pending -> (it has lasted for `wait_ms`) due -> told -> (it has been gone as long) pending
  *
  * Flow:      there is no queue. Each message has what the receiver does not know yet, so a retry
  *            has the latest state.
@@ -25,22 +25,16 @@
  * If exceeded: It is dropped. */
 #define ALERT_RETRY_MS 86400000
 
-#define ALERT_URGENT_MS 60000 /* the longest wait of a critical cause */
-
-enum alert_state { ALERT_PENDING, ALERT_WARNING, ALERT_CRITICAL, ALERT_RESOLVED };
+enum alert_news { NEWS_NONE, NEWS_BEGAN, NEWS_ENDED };
 
 struct alert {
-    struct str facts[FACTS]; /* one line each; they change no more once the receiver has them */
-    struct str fingerprint;
-    struct str group;           /* the same for those that one message has announced */
-    int64_t since_ms, until_ms; /* of the wall clock */
-    enum alert_state due;       /* the highest severity that it has earned */
-    enum alert_state told;      /* what the receiver knows */
-    enum alert_state sending;   /* what the message in progress says; ALERT_PENDING: nothing */
+    struct str facts[FACTS]; /* one line each */
+    enum { ALERT_PENDING, ALERT_DUE, ALERT_TOLD } state;
+    enum alert_news news; /* what the message in progress says of it */
     /* private */
-    int64_t lasted_ms, critical_ms, absent_ms;
+    int64_t lasted_ms, absent_ms;
     unsigned relapses;
-    bool is_seen, is_stored;
+    bool is_stored;
 };
 
 struct alerts {
@@ -50,23 +44,20 @@ struct alerts {
 };
 
 struct alerts_round {
-    int64_t wall_ms;
+    struct str time;
     int64_t elapsed_ms; /* since the last round */
     int64_t wait_ms;
-    struct str revision; /* words about the latest, for a cause that blames none */
-    bool takes_new;      /* false: only follow the present alerts to their end */
+    /* Another server sends now. Follow only the alerts that it cannot know from the store. */
+    bool is_replaced;
 };
 
 void alerts_done(struct alerts *all);
-void alerts_observe(struct alerts *all, const struct causes *causes,
-                    const struct alerts_round *round);
-/* Set `sending` of the alerts of the next message, and return whether there are any. */
+void alerts_observe(struct alerts *all, const struct causes *causes, const struct alerts_round *r);
+/* Set `news` of the alerts of the next message, and return whether there are any. */
 bool alerts_choose(struct alerts *all, int64_t wait_ms);
 void alerts_end_message(struct alerts *all, bool is_delivered);
 
-/* What the receiver knows, as an array for the store. Decoding keeps the present alerts. */
+/* What the receiver knows, as an object for the store. Decoding keeps the present alerts, and notes
+ * which of them the store has. */
 void alerts_encode(const struct alerts *all, struct json_writer *w);
-void alerts_decode(struct alerts *all, const struct node *list);
-void alerts_mark_stored(struct alerts *all);
-/* Another server takes over: keep only the firing alerts that it cannot know from the store. */
-void alerts_hand_over(struct alerts *all);
+void alerts_decode(struct alerts *all, const struct node *stored);

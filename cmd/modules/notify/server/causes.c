@@ -3,24 +3,36 @@
 #include <ctype.h>
 
 #include "cmd/common/troubles.h"
+#include "mesh/base/hash.h"
 #include "mesh/base/text.h"
 #include "mesh/os/problems.h"
 
+#define KEY_BYTES 8u
+
 const char *const fact_names[FACTS] = {
-    [FACT_NAME] = "alertname",
-    [FACT_CODE] = "code",
-    [FACT_HOST] = "host",
-    [FACT_ZONE] = "zone",
-    [FACT_SERVICE] = "service",
-    [FACT_SUMMARY] = "summary",
-    [FACT_DESCRIPTION] = "description",
-    [FACT_REVISION] = "revision",
-    [FACT_ACTION] = "action",
+    "alertname",   "mesh",   "severity", "code",  "host",  "zone",        "service", "summary",
+    "description", "action", "revision", "since", "until", "fingerprint", "group",
 };
 
-static struct str key_of(struct str code, struct str host, struct str rest, struct arena *a)
+bool facts_are_critical(const struct str facts[FACTS])
 {
-    return arena_printf(a, "%.*s %.*s %.*s", STR_ARG(code), STR_ARG(host), STR_ARG(rest));
+    return str_eq(facts[FACT_SEVERITY], STR("critical"));
+}
+
+static struct str key_of(struct str code, struct str name, struct str rest, struct arena *a)
+{
+    uint8_t hash[HASH_BYTES];
+
+    hash_sha256(arena_printf(a, "%.*s %.*s %.*s", STR_ARG(code), STR_ARG(name), STR_ARG(rest)),
+                hash);
+    return arena_hex(a, hash, KEY_BYTES);
+}
+
+/* Of the causes with one key, the first counts. */
+static void add(struct map *to, struct str key, const struct cause *c, struct arena *a)
+{
+    if (!map_get(to, key))
+        map_put(to, key, arena_copy(a, c, sizeof(*c)));
 }
 
 /* Leave out the words that begin with a digit, such as counts and times. */
@@ -36,17 +48,20 @@ static struct str without_figures(struct str text, struct arena *a)
     return (struct str){kept, (size_t)(end - kept)};
 }
 
-static struct cause of_trouble(const struct trouble *t, struct arena *a)
+static void add_trouble(struct causes *all, const struct trouble *t, struct str mesh,
+                        struct arena *a)
 {
-    return (struct cause){
-        .key =
-            key_of(t->code, t->host, t->is_sentence ? without_figures(t->remedy, a) : STR(""), a),
-        .facts = {[FACT_NAME] = STR("WeftProblem"),
-                  [FACT_CODE] = t->code,
-                  [FACT_HOST] = t->host,
-                  [FACT_SUMMARY] = t->cause,
-                  [FACT_DESCRIPTION] = t->is_sentence ? t->remedy : t->cause,
-                  [FACT_ACTION] = t->remedy}};
+    const struct str wording = t->is_sentence ? without_figures(t->remedy, a) : STR("");
+    const struct cause c = {{[FACT_NAME] = STR("WeftProblem"),
+                             [FACT_MESH] = mesh,
+                             [FACT_SEVERITY] = STR("warning"),
+                             [FACT_CODE] = t->code,
+                             [FACT_HOST] = t->host,
+                             [FACT_SUMMARY] = t->cause,
+                             [FACT_DESCRIPTION] = t->is_sentence ? t->remedy : t->cause,
+                             [FACT_ACTION] = t->remedy}};
+
+    add(&all->by_key, key_of(t->code, t->host, wording, a), &c, a);
 }
 
 static struct str describe_change(const struct node *incident, struct arena *a)
@@ -62,36 +77,36 @@ static struct str describe_change(const struct node *incident, struct arena *a)
 
 /* The incidents of a service are one cause, whatever their kinds. An incident about a host that is
  * away is the same cause as its absence. */
-static struct cause of_incident(const struct node *n, struct arena *a)
+static void add_incident(struct causes *all, const struct node *n, struct str mesh, struct arena *a)
 {
     const struct str kind = node_text(n, "kind"), host = node_text(n, "host"),
-                     name = node_text(n, "service.name"), ns = node_text(n, "service.namespace"),
-                     text = node_text(n, "text"), after = node_text(n, "instanceChange.summary");
-    struct cause c = {
-        .facts = {[FACT_NAME] = STR("WeftIncident"),
-                  [FACT_CODE] = kind,
-                  [FACT_HOST] = host,
-                  [FACT_ZONE] = node_text(n, "zone"),
-                  [FACT_SERVICE] =
-                      ns.n ? arena_printf(a, "%.*s.%.*s", STR_ARG(name), STR_ARG(ns)) : name,
-                  [FACT_SUMMARY] = node_text(n, "summary"),
-                  [FACT_DESCRIPTION] = after.n ? arena_printf(a, "%.*s; it began just after %.*s",
-                                                              STR_ARG(text), STR_ARG(after))
-                                               : text,
-                  [FACT_REVISION] = describe_change(n, a),
-                  [FACT_ACTION] = node_text(n, "remedy")},
-        .is_critical = node_is_true(n, "critical"),
-        .is_victim = node_get(n, STR("causedBy"))};
+                     zone = node_text(n, "zone"), name = node_text(n, "service.name"),
+                     ns = node_text(n, "service.namespace"), text = node_text(n, "text"),
+                     after = node_text(n, "instanceChange.summary");
+    const struct cause c = {{
+        [FACT_NAME] = STR("WeftIncident"),
+        [FACT_MESH] = mesh,
+        [FACT_SEVERITY] = node_is_true(n, "critical") ? STR("critical") : STR("warning"),
+        [FACT_CODE] = kind,
+        [FACT_HOST] = host,
+        [FACT_ZONE] = zone,
+        [FACT_SERVICE] = ns.n ? arena_printf(a, "%.*s.%.*s", STR_ARG(name), STR_ARG(ns)) : name,
+        [FACT_SUMMARY] = node_text(n, "summary"),
+        [FACT_DESCRIPTION] = after.n ? arena_printf(a, "%.*s; it began just after %.*s",
+                                                    STR_ARG(text), STR_ARG(after))
+                                     : text,
+        [FACT_ACTION] = node_text(n, "remedy"),
+        [FACT_REVISION] = describe_change(n, a),
+        [FACT_SINCE] = node_text(n, "since"),
+    }};
+    struct map *to = node_get(n, STR("causedBy")) ? &all->undecided : &all->by_key;
 
-    if (!time_parse(node_text(n, "since"), &c.since_ms))
-        c.since_ms = 0;
     if (str_eq(kind, STR("host")))
-        c.key = key_of(STR(TROUBLE_AWAY), host, STR(""), a);
+        add(to, key_of(STR(TROUBLE_AWAY), host, STR(""), a), &c, a);
     else if (name.n > 0)
-        c.key = key_of(STR("incident"), c.facts[FACT_SERVICE], c.facts[FACT_ZONE], a);
+        add(to, key_of(STR("incident"), c.facts[FACT_SERVICE], zone, a), &c, a);
     else
-        c.key = key_of(kind, host, c.facts[FACT_ZONE], a);
-    return c;
+        add(to, key_of(kind, host, zone, a), &c, a);
 }
 
 /* An agent reports a number as its version, and another proxy its name. */
@@ -102,28 +117,29 @@ static const char *proxy_of(const struct node *host)
     return version.n > 0 && !isdigit((unsigned char)version.p[0]) ? "the proxy" : NULL;
 }
 
-static struct cause **append(struct cause **end, struct cause c, struct arena *a)
-{
-    *end = arena_copy(a, &c, sizeof(c));
-    return &(*end)->next;
-}
-
 struct causes causes_of(const struct node *status, struct arena *a)
 {
-    struct causes all = {0};
-    struct cause **end = &all.first;
+    const struct str mesh = node_text(status, "trustDomain");
+    struct causes all = {
+        .revision = arena_printf(a, "at revision %.*s", STR_ARG(node_text(status, "revision")))};
 
     for (const struct node *n = node_first(status, "traffic"); n; n = n->next)
-        end = append(end, of_incident(n, a), a);
+        add_incident(&all, n, mesh, a);
     for (const struct trouble *t = troubles_find(a, status, SIZE_MAX, proxy_of).first; t;
          t = t->next) {
         if (!str_eq(t->code, STR(TROUBLE_AWAITED)) &&
             !str_eq(t->code, problem_code_name(PROBLEM_NOTIFY_FAILED)))
-            end = append(end, of_trouble(t, a), a);
+            add_trouble(&all, t, mesh, a);
     }
     for (struct node *n = node_first(status, "hosts"); n; n = n->next) {
         if (host_verdict_of(n).reasons & (BIT(HOST_AWAY) | BIT(HOST_AWAITED)))
-            map_put(&all.silent_hosts, node_text(n, "name"), n);
+            map_put(&all.undecided, node_text(n, "name"), n);
     }
     return all;
+}
+
+void causes_done(struct causes *all)
+{
+    map_done(&all->by_key);
+    map_done(&all->undecided);
 }

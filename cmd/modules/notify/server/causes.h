@@ -1,43 +1,48 @@
-/* What makes weft status report NOT OK, as a list: incidents, and the problems of servers and
- * hosts.
+/* What makes weft status report NOT OK: incidents, and the problems of servers and hosts.
  *
- * Ownership: everything is in the arena, or points into the response of /v1/status.
- * Threads:   any; the function is pure.
+ * Ownership: the causes are in the arena, and point into the response of /v1/status.
+ * Threads:   any; the functions are pure.
  */
 #pragma once
 
 #include "mesh/base/map.h"
 #include "mesh/format/node.h"
 
-/* Those before FACT_SUMMARY are the labels of an alert, and the others its annotations. */
 enum fact {
+    /* The labels of Alertmanager's JSON. */
     FACT_NAME,
+    FACT_MESH,
+    FACT_SEVERITY,
     FACT_CODE,
     FACT_HOST,
     FACT_ZONE,
     FACT_SERVICE,
+    /* Its annotations. */
     FACT_SUMMARY,
     FACT_DESCRIPTION,
-    FACT_REVISION,
     FACT_ACTION,
+    FACT_REVISION, /* a cause may lack this and the next */
+    FACT_SINCE,
+    /* Only an alert has these. */
+    FACT_UNTIL,
+    FACT_FINGERPRINT,
+    FACT_GROUP, /* the same for the alerts that one message has announced */
     FACTS,
 };
 
 extern const char *const fact_names[FACTS];
 
 struct cause {
-    struct str key; /* it stays the same while figures change */
     struct str facts[FACTS];
-    int64_t since_ms; /* 0: unknown */
-    bool is_critical;
-    bool is_victim; /* another cause explains it */
-    struct cause *next;
 };
 
 struct causes {
-    struct cause *first;
-    struct map silent_hosts; /* the names of those whose problems are unknown */
+    struct map by_key; /* a key is short, and stays the same while figures change */
+    /* What neither begins nor ends now: the keys of victims, and the hosts that report nothing. */
+    struct map undecided;
+    struct str revision; /* words about the latest */
 };
 
-/* The caller ends `silent_hosts`. */
 struct causes causes_of(const struct node *status, struct arena *a);
+void causes_done(struct causes *all);
+bool facts_are_critical(const struct str facts[FACTS]);

@@ -3,97 +3,68 @@
 #include <ctype.h>
 
 #include "mesh/base/bounded.h"
-#include "mesh/base/text.h"
 
-const char *const message_format_names[MESSAGE_FORMATS] = {"alertmanager", "slack", "text"};
+/* Limit (Telemetry): Size of a notification for a chat room, apart from its first cause.
+ * If exceeded: Further causes are only counted. */
+#define MESSAGE_TEXT_MAX 1900u
 
-/* The alerts of one message, the most urgent first. */
-struct chosen {
-    const struct alert **items;
+struct message {
+    const struct alert *alerts[ALERTS_MAX]; /* the most urgent first */
     size_t count, left_out;
     struct str group;
 };
 
-static const char *status_of(const struct alert *x)
-{
-    return x->sending == ALERT_RESOLVED ? "resolved" : "firing";
-}
-
-static const char *severity_of(const struct alert *x)
-{
-    static const char *const names[] = {"info", "warning", "critical", "info"};
-
-    if (x->sending && x->sending != ALERT_RESOLVED)
-        return names[x->sending];
-    return names[x->told ? x->told : x->due];
-}
-
 /* ---- Alertmanager's webhook ---- */
 
-/* Write the facts in this range that all the alerts share. */
-static void write_facts(const struct chosen *c, size_t from, size_t to, struct json_writer *w)
+static const char *status_of(const struct alert *x)
 {
+    return x->news == NEWS_ENDED ? "resolved" : "firing";
+}
+
+/* Write the facts in this range that all the alerts share. */
+static void write_facts(struct json_writer *w, const char *name, size_t from, size_t to,
+                        const struct alert *const *alerts, size_t count)
+{
+    json_object(w, name);
     for (size_t k = from; k < to; k++) {
         size_t i = 1;
 
-        while (i < c->count && str_eq(c->items[i]->facts[k], c->items[0]->facts[k]))
+        while (i < count && str_eq(alerts[i]->facts[k], alerts[0]->facts[k]))
             i++;
-        if (i == c->count)
-            json_str_if(w, fact_names[k], c->items[0]->facts[k]);
+        if (i == count)
+            json_str_if(w, fact_names[k], alerts[0]->facts[k]);
     }
-}
-
-static void write_labels(const struct message *m, const struct chosen *c, const char *labels,
-                         const char *annotations, struct json_writer *w)
-{
-    size_t same = 1;
-
-    while (same < c->count && severity_of(c->items[same]) == severity_of(c->items[0]))
-        same++;
-    json_object(w, labels);
-    write_facts(c, 0, FACT_SUMMARY, w);
-    json_str(w, "mesh", m->mesh);
-    if (same == c->count)
-        json_cstr(w, "severity", severity_of(c->items[0]));
-    json_end(w);
-    json_object(w, annotations);
-    write_facts(c, FACT_SUMMARY, FACTS, w);
     json_end(w);
 }
 
-static void write_webhook(const struct message *m, const struct chosen *c, struct buf *out)
+static void write_webhook(const struct message *m, struct json_writer *w)
 {
-    struct json_writer w = json_writer(out);
+    json_cstr(w, "version", "4");
+    json_strf(w, "groupKey", "%.*s/%.*s", STR_ARG(m->alerts[0]->facts[FACT_MESH]),
+              STR_ARG(m->group));
+    json_uint(w, "truncatedAlerts", m->left_out);
+    json_cstr(w, "status", status_of(m->alerts[0]));
+    json_cstr(w, "receiver", "weft");
+    write_facts(w, "groupLabels", FACT_MESH, FACT_MESH + 1, m->alerts, m->count);
+    write_facts(w, "commonLabels", 0, FACT_SUMMARY, m->alerts, m->count);
+    write_facts(w, "commonAnnotations", FACT_SUMMARY, FACT_SINCE, m->alerts, m->count);
+    json_cstr(w, "externalURL", "");
+    json_array(w, "alerts");
+    for (size_t i = 0; i < m->count; i++) {
+        const struct alert *x = m->alerts[i];
 
-    json_object(&w, NULL);
-    json_cstr(&w, "version", "4");
-    json_strf(&w, "groupKey", "%.*s/%.*s", STR_ARG(m->mesh), STR_ARG(c->group));
-    json_uint(&w, "truncatedAlerts", c->left_out);
-    json_cstr(&w, "status", status_of(c->items[0]));
-    json_cstr(&w, "receiver", "weft");
-    json_object(&w, "groupLabels");
-    json_str(&w, "mesh", m->mesh);
-    json_end(&w);
-    write_labels(m, c, "commonLabels", "commonAnnotations", &w);
-    json_cstr(&w, "externalURL", "");
-    json_array(&w, "alerts");
-    for (size_t i = 0; i < c->count; i++) {
-        const struct alert *x = c->items[i];
-
-        json_object(&w, NULL);
-        json_cstr(&w, "status", status_of(x));
-        write_labels(m, &(struct chosen){.items = &x, .count = 1}, "labels", "annotations", &w);
-        json_time(&w, "startsAt", x->since_ms);
-        if (x->sending == ALERT_RESOLVED)
-            json_time(&w, "endsAt", x->until_ms);
-        else
-            json_cstr(&w, "endsAt", "0001-01-01T00:00:00Z");
-        json_cstr(&w, "generatorURL", "");
-        json_str(&w, "fingerprint", x->fingerprint);
-        json_end(&w);
+        json_object(w, NULL);
+        json_cstr(w, "status", status_of(x));
+        write_facts(w, "labels", 0, FACT_SUMMARY, &x, 1);
+        write_facts(w, "annotations", FACT_SUMMARY, FACT_SINCE, &x, 1);
+        json_str(w, "startsAt", x->facts[FACT_SINCE]);
+        json_str(w, "endsAt",
+                 x->news == NEWS_ENDED ? x->facts[FACT_UNTIL] : STR("0001-01-01T00:00:00Z"));
+        json_cstr(w, "generatorURL", "");
+        json_str(w, "fingerprint", x->facts[FACT_FINGERPRINT]);
+        json_end(w);
     }
-    json_end(&w);
-    json_end(&w);
+    json_end(w);
 }
 
 /* ---- text ---- */
@@ -108,135 +79,116 @@ static bool is_mention(struct str text, size_t at)
            str_starts_nocase(name, STR("everyone")) || str_starts_nocase(name, STR("here"));
 }
 
-/* Append a text in which a chat finds no mention, link, tag or end of a code block. */
+/* Append a text in which a chat finds no mention, tag or end of the code block. */
 static void add_plain(struct buf *out, const char *label, struct str text)
 {
     buf_adds(out, text.n > 0 ? label : "");
     for (size_t i = 0; i < text.n; i++) {
-        const char c = text.p[i];
-
-        if (c == '@' && is_mention(text, i))
+        if (text.p[i] == '@' && is_mention(text, i))
             buf_adds(out, "(at)");
-        else if (c == '<')
+        else if (text.p[i] == '<')
             buf_adds(out, "\u2039");
-        else if (c == '`')
-            buf_addc(out, '\'');
-        else if (c == '(' && i > 0 && text.p[i - 1] == ']')
-            buf_adds(out, " (");
         else
-            buf_addc(out, c);
+            buf_addc(out, text.p[i] == '`' ? '\'' : text.p[i]);
     }
 }
 
-static void add_alert(const struct message *m, const struct alert *x, struct buf *out)
+static void add_alert(const struct alert *x, struct buf *out)
 {
-    static const char *const headings[] = {"INFO", "WARNING", "CRITICAL", "RESOLVED"};
     const struct str description = x->facts[FACT_DESCRIPTION];
-    const bool is_one_sentence = str_eq(description, x->facts[FACT_ACTION]);
+    const struct str action = x->news == NEWS_ENDED ? STR("") : x->facts[FACT_ACTION];
 
-    buf_printf(out, "%s in %.*s", headings[x->sending], STR_ARG(m->mesh));
+    add_plain(out, "\n", x->news == NEWS_ENDED ? STR("resolved") : x->facts[FACT_SEVERITY]);
+    add_plain(out, " in ", x->facts[FACT_MESH]);
     add_plain(out, ": ", x->facts[FACT_SUMMARY]);
-    if (x->sending == ALERT_RESOLVED) {
-        if (is_one_sentence)
-            add_plain(out, "\nwas: ", description);
-        buf_adds(out, "\nfrom ");
-        time_format(out, x->since_ms, false);
-        buf_adds(out, " to ");
-        time_format(out, x->until_ms, false);
-    } else if (x->sending) {
-        if (!is_one_sentence && !str_eq(description, x->facts[FACT_SUMMARY]))
-            add_plain(out, "\nseen: ", description);
-        buf_adds(out, "\nsince: ");
-        time_format(out, x->since_ms, false);
-        add_plain(out, ", ", x->facts[FACT_REVISION]);
-        add_plain(out, "\nnext: ", x->facts[FACT_ACTION]);
-    }
+    if (!str_eq(description, x->facts[FACT_SUMMARY]) && !str_eq(description, action))
+        add_plain(out, "\nseen: ", description);
+    add_plain(out, "\nsince: ", x->facts[FACT_SINCE]);
+    add_plain(out, ", ", x->facts[FACT_REVISION]);
+    add_plain(out, "\nuntil: ", x->news == NEWS_ENDED ? x->facts[FACT_UNTIL] : STR(""));
+    add_plain(out, "\nnext: ", action);
     buf_addc(out, '\n');
 }
 
-static void write_text(const struct message *m, const struct chosen *c, struct buf *out)
+/* A code block keeps the chat from reading asterisks and brackets as markup. */
+static void write_text(const struct message *m, struct json_writer *w)
 {
+    struct buf text;
     size_t shown = 0;
 
-    for (; shown < c->count; shown++) {
-        const size_t before = out->n;
+    buf_init(&text, SIZE_MAX);
+    for (; shown < m->count; shown++) {
+        const size_t before = text.n;
 
-        buf_adds(out, shown > 0 ? "\n" : "");
-        add_alert(m, c->items[shown], out);
-        if (shown > 0 && out->n > MESSAGE_TEXT_MAX) {
-            buf_truncate(out, before);
+        add_alert(m->alerts[shown], &text);
+        if (shown > 0 && text.n > MESSAGE_TEXT_MAX) {
+            buf_truncate(&text, before);
             break;
         }
     }
-    if (shown < c->count + c->left_out)
-        buf_printf(out, "\nand %zu more: weft status\n", c->count + c->left_out - shown);
-}
-
-/* A code block keeps the chat from reading asterisks and underscores as markup. */
-static void write_slack(const struct message *m, const struct chosen *c, struct buf *out)
-{
-    struct json_writer w = json_writer(out);
-    struct buf text;
-
-    buf_init(&text, out->max);
-    buf_adds(&text, "```\n");
-    write_text(m, c, &text);
-    buf_adds(&text, "```");
-    json_object(&w, NULL);
-    json_str(&w, "text", buf_str(&text));
-    json_end(&w);
+    if (shown < m->count + m->left_out)
+        buf_printf(&text, "\nand %zu more: weft status\n", m->count + m->left_out - shown);
+    json_strf(w, "text", "```%s```", buf_cstr(&text));
     buf_done(&text);
 }
 
-/* ---- all formats ---- */
+/* ---- both formats ---- */
 
-static void write_chosen(const struct message *m, const struct chosen *c, struct buf *out)
+static struct str write_message(const struct message *m, bool is_text, struct arena *a)
 {
-    if (m->format == MESSAGE_ALERTMANAGER)
-        write_webhook(m, c, out);
-    else if (m->format == MESSAGE_SLACK)
-        write_slack(m, c, out);
-    else
-        write_text(m, c, out);
+    struct json_writer w;
+    struct buf out;
+    struct str body;
+
+    buf_init(&out, SIZE_MAX);
+    w = json_writer(&out);
+    json_object(&w, NULL);
+    (is_text ? write_text : write_webhook)(m, &w);
+    json_end(&w);
+    body = arena_str(a, buf_str(&out));
+    buf_done(&out);
+    return body;
 }
 
-/* As in Alertmanager's messages, the alerts of the group that still fire are repeated. */
-static enum alert_state state_of(const struct message *m, const struct alerts *all,
-                                 const struct alert *x)
-{
-    const bool is_repeated = m->format == MESSAGE_ALERTMANAGER && str_eq(x->group, all->group);
+enum urgency { URGENCY_CRITICAL, URGENCY_WARNING, URGENCY_ENDED, URGENCIES };
 
-    return !x->sending && is_repeated ? x->told : x->sending;
+static enum urgency urgency_of(const struct alert *x)
+{
+    if (x->news == NEWS_ENDED)
+        return URGENCY_ENDED;
+    return facts_are_critical(x->facts) ? URGENCY_CRITICAL : URGENCY_WARNING;
 }
 
-void message_write(const struct message *m, const struct alerts *all, struct buf *out)
+struct str message_of_alerts(const struct alerts *all, bool is_text, struct arena *a)
 {
-    static const enum alert_state order[] = {ALERT_CRITICAL, ALERT_WARNING, ALERT_RESOLVED};
-    const struct alert *items[ALERTS_MAX];
-    struct chosen c = {.items = items, .group = all->group};
+    struct message m = {.group = all->group};
     const struct map_entry *e;
 
-    for (size_t k = 0; k < COUNT(order); k++) {
+    for (enum urgency urgency = 0; urgency < URGENCIES; urgency++) {
         for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
             const struct alert *x = e->value;
+            /* As in Alertmanager's messages, the alerts of the group that still fire. */
+            const bool is_repeated = !is_text && str_eq(x->facts[FACT_GROUP], all->group);
 
-            if (state_of(m, all, x) == order[k])
-                NEXT_IN(items, c.count) = x;
+            if (urgency_of(x) == urgency && (x->news || is_repeated))
+                NEXT_IN(m.alerts, m.count) = x;
+            if (x->news == NEWS_BEGAN)
+                m.left_out = all->left_out;
         }
     }
-    if (c.count == 0)
-        return;
-    c.left_out = items[0]->sending == ALERT_RESOLVED ? 0 : all->left_out;
-    write_chosen(m, &c, out);
+    return m.count > 0 ? write_message(&m, is_text, a) : STR_NONE;
 }
 
-void message_write_info(const struct message *m, struct str name, struct str summary,
-                        int64_t wall_ms, struct buf *out)
+struct str message_of_info(struct str name, struct str summary, const char *mesh, struct str time,
+                           bool is_text, struct arena *a)
 {
-    const struct alert info = {.facts = {[FACT_NAME] = name, [FACT_SUMMARY] = summary},
-                               .fingerprint = name,
-                               .since_ms = wall_ms};
-    const struct alert *x = &info;
+    const struct alert info = {.facts = {[FACT_NAME] = name,
+                                         [FACT_MESH] = str_from(mesh),
+                                         [FACT_SEVERITY] = STR("info"),
+                                         [FACT_SUMMARY] = summary,
+                                         [FACT_SINCE] = time,
+                                         [FACT_FINGERPRINT] = name}};
 
-    write_chosen(m, &(struct chosen){.items = &x, .count = 1, .group = name}, out);
+    return write_message(&(struct message){.alerts = {&info}, .count = 1, .group = name}, is_text,
+                         a);
 }

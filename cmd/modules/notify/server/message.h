@@ -1,27 +1,14 @@
-/* The body of a notification.
+/* The body of a notification: a text for chat rooms, or else the JSON of Alertmanager.
  *
- * Source:  version 4 of the webhook of Prometheus Alertmanager; Slack's incoming webhooks.
+ * Source:  Slack's incoming webhooks; version 4 of the webhook of Prometheus Alertmanager.
  * Threads: any; the functions are pure.
  */
 #pragma once
 
 #include "cmd/modules/notify/server/alerts.h"
 
-/* Limit (Telemetry): Size of a notification for a chat room, apart from its first cause.
- * If exceeded: Further causes are only counted. */
-#define MESSAGE_TEXT_MAX 1900u
-
-enum message_format { MESSAGE_ALERTMANAGER, MESSAGE_SLACK, MESSAGE_TEXT, MESSAGE_FORMATS };
-
-extern const char *const message_format_names[MESSAGE_FORMATS];
-
-struct message {
-    enum message_format format;
-    struct str mesh; /* its trust domain */
-};
-
-/* Write the alerts that have `sending`. */
-void message_write(const struct message *m, const struct alerts *all, struct buf *out);
+/* Write the alerts that have `news`. */
+struct str message_of_alerts(const struct alerts *all, bool is_text, struct arena *a);
 /* Write a message that reports no fault, such as a test. */
-void message_write_info(const struct message *m, struct str name, struct str summary,
-                        int64_t wall_ms, struct buf *out);
+struct str message_of_info(struct str name, struct str summary, const char *mesh, struct str time,
+                           bool is_text, struct arena *a);

@@ -1,9 +1,13 @@
 /* Tells a webhook when a problem or an incident begins and ends. */
 #include "cmd/server/state/module.h"
+#include "cmd/modules/notify/server/message.h"
 #include "cmd/modules/notify/server/notifier.h"
 #include "cmd/modules/notify/server/receiver.h"
 #include "cmd/server/api/call/api_call.h"
-#include "store/records/ledger.h"
+#include "cmd/server/upkeep/expiries.h"
+#include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
+#include "store/records/ledger_parts.h"
 
 #define NOTIFY_WAIT_MIN_MS 1000
 /* Limit (Telemetry): `--wait` of notifications. If exceeded: 422. */
@@ -11,37 +15,27 @@
 
 extern const struct server_module notify_server;
 
-static void *open_module(struct api *api, struct err *err)
-{
-    return notifier_new(api, err);
-}
-
-static void close_module(void *state)
-{
-    notifier_free(state);
-}
-
 /* ---- the settings ---- */
 
 /* Return the part of a URL that is no secret, or nothing. */
-static struct str name_of(struct str url, struct arena *a)
+static struct str name_of(struct str url)
 {
     struct str name;
     struct err err;
 
-    return receiver_check_url(url, a, &name, &err) ? STR("") : name;
+    return receiver_check_url(url, &name, &err) ? STR("") : name;
 }
 
-static void write_receiver(const struct receiver *r, struct arena *a, struct json_writer *w)
+static void describe(const struct receiver *r, struct json_writer *w)
 {
     struct buf wait;
 
     buf_init(&wait, 64);
     buf_duration(&wait, r->wait_ms * 1000000);
-    json_str(w, "receiver", name_of(r->url, a));
-    json_cstr(w, "format", message_format_names[r->format]);
+    json_str(w, "receiver", name_of(r->url));
+    json_str(w, "format", r->format);
     json_str(w, "wait", buf_str(&wait));
-    json_str_if(w, "heartbeat", name_of(r->heartbeat_url, a));
+    json_str_if(w, "heartbeat", name_of(r->heartbeat));
     buf_done(&wait);
 }
 
@@ -54,83 +48,97 @@ static void write_status(const struct server_state *s, struct json_writer *w)
     arena_init(&a);
     if (receiver_read(s->store, &a, &r, &err) == 0 && r.url.n > 0) {
         json_object(w, "notifications");
-        write_receiver(&r, &a, w);
+        describe(&r, w);
         json_end(w);
     }
     arena_done(&a);
 }
 
-struct setting {
-    struct str url, format, heartbeat;
-    int64_t wait_ms;
-};
-
 static const struct request_member set_body[] = {
-    {"url", REQUEST_TEXT, .offset = offsetof(struct setting, url),
+    {"url", REQUEST_TEXT, .offset = offsetof(struct receiver, url),
      .about = "Required at first. It is never shown again."},
-    {"format", REQUEST_TEXT, .offset = offsetof(struct setting, format),
-     .about = "`alertmanager`, `slack` or `text`."},
-    {"heartbeat", REQUEST_TEXT, .offset = offsetof(struct setting, heartbeat),
+    {"format", REQUEST_TEXT, .offset = offsetof(struct receiver, format),
+     .about = "`alertmanager` or `text`."},
+    {"heartbeat", REQUEST_TEXT, .offset = offsetof(struct receiver, heartbeat),
      .about = "A URL, or `off`."},
-    {"wait", REQUEST_DURATION, .offset = offsetof(struct setting, wait_ms),
+    {"wait", REQUEST_DURATION, .offset = offsetof(struct receiver, wait_ms),
      .about = "How long a problem must last, and then be gone, before a message says so."},
     {0}};
 
-static int change(struct api_call *c, struct receiver *r, struct err *err)
+static int check(const struct receiver *r, struct err *err)
 {
-    struct setting s = {.url = r->url, .heartbeat = r->heartbeat_url, .wait_ms = r->wait_ms};
     struct str name;
 
-    api_read_body(c, &s);
-    r->url = s.url;
-    r->heartbeat_url = str_eq(s.heartbeat, STR("off")) ? STR_NONE : s.heartbeat;
-    r->wait_ms = s.wait_ms;
-    if (s.url.n == 0)
+    if (r->url.n == 0)
         return err_set(err, ERR_INVALID, "there is no receiver yet, so give its URL");
-    if (s.format.n > 0 && !receiver_parse_format(s.format, &r->format))
-        return err_set(err, ERR_INVALID, "the format must be alertmanager, slack or text");
-    if (s.wait_ms < NOTIFY_WAIT_MIN_MS || s.wait_ms > NOTIFY_WAIT_MAX_MS)
+    if (!receiver_takes_text(r) && !str_eq(r->format, STR("alertmanager")))
+        return err_set(err, ERR_INVALID, "the format must be alertmanager or text");
+    if (r->wait_ms < NOTIFY_WAIT_MIN_MS || r->wait_ms > NOTIFY_WAIT_MAX_MS)
         return err_set(err, ERR_INVALID, "the wait must be between 1s and 1h");
-    if (r->heartbeat_url.n > 0 && receiver_check_url(r->heartbeat_url, &c->arena, &name, err))
+    if (r->heartbeat.n > 0 && receiver_check_url(r->heartbeat, &name, err))
         return err_wrap(err, "heartbeat");
-    return receiver_check_url(r->url, &c->arena, &name, err);
+    return receiver_check_url(r->url, &name, err);
 }
 
+/* Without a URL, the row is removed. */
+static int commit(struct api_call *c, const struct receiver *r, struct str former_url,
+                  struct err *err)
+{
+    struct ledger_audit audit;
+    struct json_writer w;
+    struct store_txn t;
+    struct secret row;
+    int rc;
+
+    role_audit(c->server, c->r, r->url.n > 0 ? "notify.set" : "notify.off", &c->arena, &audit);
+    audit.object = name_of(r->url.n > 0 ? r->url : former_url);
+    secret_init(&row, STORE_TXN_BYTES);
+    w = json_writer(&row.buf);
+    json_object(&w, NULL);
+    json_str(&w, "url", r->url);
+    json_str_if(&w, "heartbeat", r->heartbeat);
+    json_str(&w, "format", r->format);
+    json_int(&w, "wait_ms", r->wait_ms);
+    json_end(&w);
+    store_txn_init(&t);
+    if (r->url.n > 0)
+        store_txn_put(&t, STR(RECEIVER_ROW), secret_str(&row));
+    else
+        store_txn_delete(&t, STR(RECEIVER_ROW));
+    if (!str_eq(r->url, former_url))
+        store_txn_delete(&t, STR(ALERTS_ROW));
+    rc = ledger_write_txn(c->server->store, &t, &audit, err);
+    store_txn_done(&t);
+    secret_done(&row);
+    return rc;
+}
+
+/* This and api_off also replace a row that cannot be read. */
 static void api_set(struct api_call *c)
 {
     struct receiver before, r;
-    struct ledger_audit audit;
     struct err err;
-    int rc = receiver_read(c->server->store, &c->arena, &before, &err);
 
-    if (rc == 0) {
-        r = before;
-        rc = change(c, &r, &err);
-    }
-    if (rc == 0) {
-        role_audit(c->server, c->r, "notify.set", &c->arena, &audit);
-        audit.object = name_of(r.url, &c->arena);
-        rc = receiver_write(c->server->store, &r, !str_eq(r.url, before.url), &audit, &err);
-    }
-    if (rc) {
+    (void)receiver_read(c->server->store, &c->arena, &before, &err);
+    r = before;
+    api_read_body(c, &r);
+    if (str_eq(r.heartbeat, STR("off")))
+        r.heartbeat = STR_NONE;
+    if (check(&r, &err) || commit(c, &r, before.url, &err)) {
         reply_err(c->r, &err);
         return;
     }
-    write_receiver(&r, &c->arena, api_begin(c));
+    describe(&r, api_begin(c));
     api_end(c, 200);
 }
 
-/* It also removes a row that cannot be read. */
 static void api_off(struct api_call *c)
 {
-    struct receiver r = {0};
-    struct ledger_audit audit;
+    struct receiver r;
     struct err err;
     const bool exists = receiver_read(c->server->store, &c->arena, &r, &err) || r.url.n > 0;
 
-    role_audit(c->server, c->r, "notify.off", &c->arena, &audit);
-    audit.object = name_of(r.url, &c->arena);
-    if (exists && receiver_write(c->server->store, &(struct receiver){0}, true, &audit, &err)) {
+    if (exists && commit(c, &(struct receiver){0}, r.url, &err)) {
         reply_err(c->r, &err);
         return;
     }
@@ -140,45 +148,37 @@ static void api_off(struct api_call *c)
 
 /* ---- the test message ---- */
 
-static void end_test(struct serve_request *r, struct err *err)
+static void on_test_done(struct delivery *d, const struct err *err)
 {
+    struct serve_request *r = d->owner;
     const struct server_state *s = ((const struct api *)r->owner)->server;
-    struct json_writer w;
-    struct buf body;
+    struct err failure;
 
     r->on_gone = NULL;
+    mem_free(d);
     if (err) {
-        (void)err_wrap(err, "server %s cannot send the test message", s->name);
-        reply_problem(r, 424, "Failed Dependency", err->text);
+        (void)err_set(&failure, ERR_IO, "server %s cannot send the test message: %s", s->name,
+                      err->text);
+        reply_problem(r, 424, "Failed Dependency", failure.text);
         return;
     }
     notifier_retry(server_module_state(s, &notify_server));
-    buf_init(&body, 64);
-    w = json_writer(&body);
-    json_object(&w, NULL);
-    json_bool(&w, "sent", true);
-    json_end(&w);
-    reply_json(r, 200, &body);
-    buf_done(&body);
-}
-
-static void on_test_answer(void *arg, const struct fetch_answer *answer, const struct err *err)
-{
-    struct err why;
-
-    end_test(arg, receiver_check_answer(answer, err, &why) ? &why : NULL);
+    serve_answer(r, 200, "application/json", STR("{}\n"));
 }
 
 static void on_test_gone(struct serve_request *r)
 {
-    fetch_cancel(r->user);
+    struct delivery *d = r->user;
+
+    fetch_cancel(d->fetch);
+    mem_free(d);
 }
 
 static void api_test(struct api_call *c)
 {
     const struct server_state *s = c->server;
+    struct delivery *d;
     struct receiver r;
-    struct buf body;
     struct err err;
 
     if (receiver_read(s->store, &c->arena, &r, &err) ||
@@ -187,16 +187,15 @@ static void api_test(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
-    buf_init(&body, SIZE_MAX);
-    message_write_info(&(struct message){r.format, str_from(s->settings.trust_domain)},
-                       STR("WeftTest"), STR("this is a test of weft's notifications"),
-                       loop_wall_ms(s->loop), &body);
     c->r->on_gone = on_test_gone;
-    c->r->user =
-        receiver_post(s->loop, r.url, r.format, buf_str(&body), NULL, on_test_answer, c->r, &err);
-    if (!c->r->user)
-        end_test(c->r, &err);
-    buf_done(&body);
+    c->r->user = d = MEM_NEW(struct delivery);
+    *d = (struct delivery){.done = on_test_done, .owner = c->r};
+    delivery_start(d, s->loop, r.url,
+                   message_of_info(STR("WeftTest"), STR("this is a test of weft's notifications"),
+                                   s->settings.trust_domain,
+                                   expiry_time(&c->arena, loop_wall_ms(s->loop)),
+                                   receiver_takes_text(&r), &c->arena),
+                   &c->arena);
 }
 
 /* clang-format off */
@@ -214,8 +213,8 @@ static const struct api_route routes[] = {
 /* clang-format on */
 
 const struct server_module notify_server = {
-    .open = open_module,
-    .close = close_module,
+    .open = notifier_new,
+    .close = notifier_free,
     .status = write_status,
     .routes = routes,
 };

@@ -2,17 +2,16 @@
 
 #include <unistd.h>
 
+#include "cmd/modules/notify/server/message.h"
 #include "cmd/modules/notify/server/receiver.h"
 #include "cmd/server/api/dispatch/dispatch.h"
 #include "cmd/server/peers/peers.h"
+#include "cmd/server/upkeep/expiries.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/format/json.h"
-#include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "store/records/registry.h"
-#include "store/records/revision.h"
 #include "store/store.h"
 
 #define ROUND_MS        5000
@@ -26,11 +25,10 @@
 
 /* The requests to one URL, one at a time. */
 struct channel {
-    struct fetch *fetch;
+    struct delivery delivery;
     struct problem *problem;
-    unsigned failures; /* in a row */
+    struct backoff retry;
     int64_t next_ms;
-    bool is_sent; /* the receiver may have got the last request */
 };
 
 struct notifier {
@@ -39,13 +37,14 @@ struct notifier {
     struct store_watch *watch;
     struct task task;
     struct timer timer;
-    struct arena arena; /* of the receiver */
+    struct arena arena; /* of one round */
     struct receiver receiver;
+    uint64_t url_hash; /* of the receiver that the alerts are for */
     struct alerts alerts;
     struct serve_request *status; /* NULL unless it is being read */
     struct channel messages, heartbeats;
     int64_t observed_ms;
-    bool is_sender, is_unsaved, has_old_settings;
+    bool is_sender, is_unsaved;
 };
 
 enum { NOTE_ROUND = 1, NOTE_SETTINGS = 2 };
@@ -56,192 +55,132 @@ static int64_t round_ms(const struct notifier *n)
            ROUND_HOST_MS * (int64_t)registry_host_count(n->server->registry);
 }
 
-static bool can_store(const struct server_state *s)
-{
-    return store_is_writer(s->store) && !store_is_stale(s->store);
-}
-
 /* ---- what the receiver knows ---- */
 
 static int load(struct notifier *n)
 {
     struct store_kv kv;
-    struct node *list;
-    struct arena a;
+    struct node *stored;
     struct err err;
-    int rc;
 
-    arena_init(&a);
-    rc = store_get(n->server->store, STR(ALERTS_ROW), &a, &kv, &err);
-    if (rc == 0 && kv.mod_seq > 0 && json_read(kv.value, &a, &list, &err) == 0)
-        alerts_decode(&n->alerts, list);
-    arena_done(&a);
-    return rc;
+    if (store_get(n->server->store, STR(ALERTS_ROW), &n->arena, &kv, &err))
+        return -1;
+    if (kv.mod_seq > 0 && json_read(kv.value, &n->arena, &stored, &err) == 0)
+        alerts_decode(&n->alerts, stored);
+    return 0;
 }
 
-/* After a failure, the next round tries again. */
-static void save(struct notifier *n)
+static int save(struct notifier *n)
 {
     struct store_result result;
     struct json_writer w;
     struct store_txn t;
     struct buf row;
     struct err err;
+    int rc;
 
-    if (!n->is_unsaved || !n->is_sender || !can_store(n->server))
-        return;
     buf_init(&row, SIZE_MAX);
     w = json_writer(&row);
     alerts_encode(&n->alerts, &w);
     store_txn_init(&t);
     store_txn_put(&t, STR(ALERTS_ROW), buf_str(&row));
-    n->is_unsaved = store_commit(n->server->store, &t, &result, &err) != 0;
-    if (!n->is_unsaved)
-        alerts_mark_stored(&n->alerts);
+    rc = store_commit(n->server->store, &t, &result, &err);
     store_txn_done(&t);
     buf_done(&row);
+    return rc ? rc : load(n);
 }
 
 /* ---- sending ---- */
 
 static void reset(struct channel *c)
 {
-    if (c->fetch)
-        fetch_cancel(c->fetch);
+    if (c->delivery.fetch)
+        fetch_cancel(c->delivery.fetch);
+    c->delivery.fetch = NULL;
+    c->next_ms = 0;
+    backoff_reset(&c->retry);
     problem_clear(&c->problem);
-    *c = (struct channel){0};
 }
 
-static void end_message(struct notifier *n, const struct err *err)
+static void on_message_done(struct delivery *d, const struct err *err)
 {
+    struct notifier *n = d->owner;
     struct channel *c = &n->messages;
 
-    c->fetch = NULL;
     alerts_end_message(&n->alerts, !err);
     if (!err) {
-        log_info("a notification was sent");
         reset(c);
         n->is_unsaved = true;
-        save(n);
+        task_wake(&n->task, NOTE_ROUND);
         return;
     }
-    c->next_ms =
-        loop_now_ms(n->server->loop) + MIN(round_ms(n) * (1 << MIN(c->failures, 16u)),
-                                           c->is_sent ? NOTIFIER_PAUSE_MAX_MS : BACKOFF_OUTAGE_MS);
-    if (++c->failures >= FAILURES_SHOWN)
+    c->retry.first_ms = round_ms(n);
+    c->retry.max_ms = NOTIFIER_PAUSE_MAX_MS;
+    c->next_ms = loop_now_ms(n->server->loop) + backoff_next_ms(&c->retry);
+    if (c->retry.failures >= FAILURES_SHOWN)
         problem_raise(&c->problem, PROBLEM_NOTIFY_FAILED,
                       "a notification cannot be sent, and is tried again (%s): repair the receiver "
                       "or correct weft notify set, and run weft notify test",
                       err->text);
 }
 
-static void on_message_answer(void *arg, const struct fetch_answer *answer, const struct err *err)
+static void on_heartbeat_done(struct delivery *d, const struct err *err)
 {
-    struct err why;
+    struct channel *c = CONTAINER(d, struct channel, delivery);
 
-    end_message(arg, receiver_check_answer(answer, err, &why) ? &why : NULL);
-}
-
-static void end_heartbeat(struct channel *c, const struct err *err)
-{
-    c->fetch = NULL;
-    c->failures = err ? c->failures + 1 : 0;
+    c->retry.failures = err ? c->retry.failures + 1 : 0;
     if (!err)
         problem_clear(&c->problem);
-    else if (c->failures >= FAILURES_SHOWN)
+    else if (c->retry.failures >= FAILURES_SHOWN)
         problem_raise(&c->problem, PROBLEM_NOTIFY_HEARTBEAT,
                       "the heartbeat cannot be sent (%s): repair its receiver, or correct weft "
                       "notify set --heartbeat",
                       err->text);
 }
 
-static void on_heartbeat_answer(void *arg, const struct fetch_answer *answer, const struct err *err)
+static bool is_ready(const struct channel *c, int64_t now_ms)
 {
-    struct err why;
-
-    end_heartbeat(arg, receiver_check_answer(answer, err, &why) ? &why : NULL);
+    return !c->delivery.fetch && now_ms >= c->next_ms;
 }
 
-static void send_message(struct notifier *n)
+static void send_all(struct notifier *n, struct str time, struct arena *a)
 {
-    const struct message m = {n->receiver.format, str_from(n->server->settings.trust_domain)};
-    struct channel *c = &n->messages;
-    struct buf body;
-    struct err err;
-
-    if (c->fetch || loop_now_ms(n->server->loop) < c->next_ms)
-        return;
-    if (!alerts_choose(&n->alerts, n->receiver.wait_ms)) {
-        reset(c);
-        return;
-    }
-    buf_init(&body, SIZE_MAX);
-    message_write(&m, &n->alerts, &body);
-    c->is_sent = false;
-    c->fetch = receiver_post(n->server->loop, n->receiver.url, m.format, buf_str(&body),
-                             &c->is_sent, on_message_answer, n, &err);
-    if (!c->fetch)
-        end_message(n, &err);
-    buf_done(&body);
-}
-
-static void send_heartbeat(struct notifier *n)
-{
-    const struct message m = {MESSAGE_ALERTMANAGER, str_from(n->server->settings.trust_domain)};
-    struct channel *c = &n->heartbeats;
+    const struct receiver *r = &n->receiver;
     struct loop *l = n->server->loop;
-    struct buf body;
-    struct err err;
 
-    if (n->receiver.heartbeat_url.n == 0 || !n->is_sender || c->fetch ||
-        loop_now_ms(l) < c->next_ms)
+    if (r->heartbeat.n > 0 && n->is_sender && is_ready(&n->heartbeats, loop_now_ms(l))) {
+        n->heartbeats.next_ms = loop_now_ms(l) + MIN(HEARTBEAT_MS, r->wait_ms) - round_ms(n);
+        delivery_start(&n->heartbeats.delivery, l, r->heartbeat,
+                       message_of_info(STR("Watchdog"), STR("a server of weft is running"),
+                                       n->server->settings.trust_domain, time, false, a),
+                       a);
+    }
+    if (!is_ready(&n->messages, loop_now_ms(l)))
         return;
-    c->next_ms = loop_now_ms(l) + MIN(HEARTBEAT_MS, n->receiver.wait_ms) - round_ms(n);
-    buf_init(&body, SIZE_MAX);
-    message_write_info(&m, STR("Watchdog"), STR("a server of weft is running"), loop_wall_ms(l),
-                       &body);
-    c->fetch = receiver_post(l, n->receiver.heartbeat_url, m.format, buf_str(&body), NULL,
-                             on_heartbeat_answer, c, &err);
-    if (!c->fetch)
-        end_heartbeat(c, &err);
-    buf_done(&body);
+    if (alerts_choose(&n->alerts, r->wait_ms))
+        delivery_start(&n->messages.delivery, l, r->url,
+                       message_of_alerts(&n->alerts, receiver_takes_text(r), a), a);
+    else
+        reset(&n->messages);
 }
 
 /* ---- rounds ---- */
-
-static struct str describe_revision(const struct server_state *s, struct arena *a)
-{
-    struct revision_entry *latest;
-    struct str text;
-    struct buf time;
-    struct err err;
-    size_t count;
-
-    if (revision_history(s->revisions, 0, 1, a, &latest, &count, &err) || count == 0)
-        return STR_NONE;
-    buf_init(&time, 64);
-    time_format(&time, latest->at_ms, false);
-    text = arena_printf(a, "the last change was revision %lld of %s", (long long)latest->revision,
-                        buf_cstr(&time));
-    buf_done(&time);
-    return text;
-}
 
 /* A time in which the server did not run counts neither for a cause nor against it. */
 static void observe(struct notifier *n, const struct node *status, struct arena *a)
 {
     const int64_t now_ms = loop_now_ms(n->server->loop);
+    const struct alerts_round round = {.time = expiry_time(a, loop_wall_ms(n->server->loop)),
+                                       .elapsed_ms =
+                                           1 + MIN(now_ms - n->observed_ms, round_ms(n) + ROUND_MS),
+                                       .wait_ms = n->receiver.wait_ms,
+                                       .is_replaced = !n->is_sender};
     struct causes causes = causes_of(status, a);
 
-    alerts_observe(&n->alerts, &causes,
-                   &(struct alerts_round){
-                       .wall_ms = loop_wall_ms(n->server->loop),
-                       .elapsed_ms = MIN(now_ms - n->observed_ms, round_ms(n) + ROUND_MS),
-                       .wait_ms = n->receiver.wait_ms,
-                       .revision = causes.first ? describe_revision(n->server, a) : STR_NONE,
-                       .takes_new = n->is_sender});
     n->observed_ms = now_ms;
-    map_done(&causes.silent_hosts);
+    alerts_observe(&n->alerts, &causes, &round);
+    causes_done(&causes);
+    send_all(n, round.time, a);
 }
 
 static void on_status(void *arg, const struct http_head *answer, struct str body)
@@ -253,15 +192,12 @@ static void on_status(void *arg, const struct http_head *answer, struct str body
 
     n->status = NULL;
     arena_init(&a);
-    if (answer->status == 200 && json_read(body, &a, &status, &err) == 0) {
+    if (answer->status == 200 && json_read(body, &a, &status, &err) == 0)
         observe(n, status, &a);
-        send_message(n);
-        send_heartbeat(n);
-    } else {
+    else
         problem_raise_on(STR("status"), PROBLEM_NOTIFY_FAILED,
                          "no notifications are sent, because the server cannot read its own "
                          "status: look at journalctl -u weft-server");
-    }
     arena_done(&a);
 }
 
@@ -282,6 +218,11 @@ static void read_status(struct notifier *n)
     r->owner = n->api;
     n->status = r;
     api_dispatch(r);
+}
+
+static bool can_store(const struct server_state *s)
+{
+    return store_is_writer(s->store) && !store_is_stale(s->store);
 }
 
 static bool should_send(const struct server_state *s)
@@ -310,60 +251,40 @@ static void stop(struct notifier *n)
     alerts_end_message(&n->alerts, false);
 }
 
-static void follow_role(struct notifier *n)
-{
-    if (should_send(n->server) != n->is_sender) {
-        stop(n);
-        n->is_sender = !n->is_sender && load(n) == 0;
-        n->observed_ms = loop_now_ms(n->server->loop);
-    }
-    if (!n->is_sender)
-        alerts_hand_over(&n->alerts);
-}
-
-static int read_settings(struct notifier *n, struct err *err)
-{
-    struct receiver r;
-    struct arena a;
-
-    arena_init(&a);
-    if (receiver_read(n->server->store, &a, &r, err)) {
-        arena_done(&a);
-        return -1;
-    }
-    if (!str_eq(r.url, n->receiver.url)) {
-        stop(n);
-        alerts_done(&n->alerts);
-        n->is_sender = n->is_unsaved = false;
-    }
-    reset(&n->heartbeats);
-    n->messages.next_ms = 0;
-    arena_done(&n->arena);
-    arena_init(&n->arena);
-    arena_join(&n->arena, &a);
-    n->receiver = r;
-    return 0;
-}
-
 static void run(struct task *t, unsigned notes)
 {
     struct notifier *n = CONTAINER(t, struct notifier, task);
     struct err err;
 
-    n->has_old_settings =
-        (n->has_old_settings || (notes & NOTE_SETTINGS)) && read_settings(n, &err);
-    if (n->has_old_settings) {
+    arena_done(&n->arena);
+    arena_init(&n->arena);
+    if (receiver_read(n->server->store, &n->arena, &n->receiver, &err)) {
         problem_raise_on(STR("settings"), PROBLEM_NOTIFY_FAILED,
-                         "no notifications are sent (%s): run weft notify off, and set them again",
-                         err.text);
+                         "no notifications are sent (%s): run weft notify set URL again", err.text);
         timer_in(&n->timer, ROUND_MS);
-    } else if (n->receiver.url.n > 0) {
-        timer_in(&n->timer, round_ms(n));
-        follow_role(n);
-        save(n);
-        if (!n->status && (n->is_sender || n->alerts.by_key.count > 0))
-            read_status(n);
     }
+    if (str_hash(n->receiver.url) != n->url_hash) { /* a new receiver knows nothing */
+        stop(n);
+        alerts_done(&n->alerts);
+        n->url_hash = str_hash(n->receiver.url);
+        n->is_sender = n->is_unsaved = false;
+    }
+    if (n->receiver.url.n == 0)
+        return;
+    if (notes & NOTE_SETTINGS) {
+        reset(&n->heartbeats);
+        n->messages.next_ms = 0;
+    }
+    if (should_send(n->server) != n->is_sender) {
+        stop(n);
+        n->is_sender = !n->is_sender && load(n) == 0;
+        n->observed_ms = loop_now_ms(n->server->loop);
+    }
+    if (n->is_unsaved && n->is_sender && can_store(n->server))
+        n->is_unsaved = save(n) != 0;
+    timer_in(&n->timer, round_ms(n));
+    if (!n->status && (n->is_sender || n->alerts.by_key.count > 0))
+        read_status(n);
 }
 
 static void on_settings(void *arg, const struct store_event *events, size_t count, int64_t seq)
@@ -374,12 +295,14 @@ static void on_settings(void *arg, const struct store_event *events, size_t coun
     task_wake(&((struct notifier *)arg)->task, NOTE_SETTINGS);
 }
 
-struct notifier *notifier_new(struct api *api, struct err *err)
+void *notifier_new(struct api *api, struct err *err)
 {
     struct notifier *n = MEM_NEW(struct notifier);
 
     n->api = api;
     n->server = api->server;
+    n->messages.delivery = (struct delivery){.done = on_message_done, .owner = n};
+    n->heartbeats.delivery = (struct delivery){.done = on_heartbeat_done};
     arena_init(&n->arena);
     task_init(&n->task, n->server->loop, run);
     timer_init(&n->timer, &n->task, NOTE_ROUND);
@@ -392,8 +315,10 @@ struct notifier *notifier_new(struct api *api, struct err *err)
     return n;
 }
 
-void notifier_free(struct notifier *n)
+void notifier_free(void *notifier)
 {
+    struct notifier *n = notifier;
+
     stop(n);
     store_watch_close(n->watch);
     timer_stop(&n->timer);
@@ -405,7 +330,6 @@ void notifier_free(struct notifier *n)
 
 void notifier_retry(struct notifier *n)
 {
-    n->messages.next_ms = 0;
     problem_clear(&n->messages.problem);
-    task_wake(&n->task, NOTE_ROUND);
+    task_wake(&n->task, NOTE_SETTINGS);
 }

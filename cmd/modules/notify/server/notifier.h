@@ -12,7 +12,8 @@
 struct api;
 struct notifier;
 
-struct notifier *notifier_new(struct api *api, struct err *err);
-void notifier_free(struct notifier *n);
+/* The hooks `open` and `close` of the module. */
+void *notifier_new(struct api *api, struct err *err);
+void notifier_free(void *notifier);
 /* The receiver has taken a test message, so a retry need not wait. */
 void notifier_retry(struct notifier *n);

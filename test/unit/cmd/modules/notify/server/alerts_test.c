@@ -1,6 +1,7 @@
 /* From the status of a mesh over time to the messages that a receiver gets. */
 #include "cmd/modules/notify/server/alerts.h"
 
+#include "cmd/modules/notify/server/message.h"
 #include "cmd/modules/notify/server/receiver.h"
 #include "mesh/format/json.h"
 #include "test/test.h"
@@ -41,7 +42,8 @@ static const char *const states[128] = {
 
 static struct node *parse(const char *members, struct arena *a)
 {
-    struct str json = arena_printf(a, "{%s}", members);
+    struct str json =
+        arena_printf(a, "{'trustDomain':'mesh','revision':7%s%s}", *members ? "," : "", members);
     struct node *root = NULL;
     struct err err;
 
@@ -51,16 +53,15 @@ static struct node *parse(const char *members, struct arena *a)
     return root;
 }
 
-static void observe(struct alerts *all, const char *members, int64_t step, struct arena *a)
+static void observe(struct alerts *all, const char *members, bool is_replaced, struct arena *a)
 {
     struct causes causes = causes_of(parse(members, a), a);
 
-    alerts_observe(all, &causes,
-                   &(struct alerts_round){step * STEP_MS, STEP_MS, WAIT_MS, STR("rev"), true});
-    map_done(&causes.silent_hosts);
+    alerts_observe(all, &causes, &(struct alerts_round){STR("now"), STEP_MS, WAIT_MS, is_replaced});
+    causes_done(&causes);
 }
 
-static void restart(struct alerts *all, struct arena *a)
+static void save(struct alerts *all, bool restarts, struct arena *a)
 {
     struct json_writer w;
     struct node *list = NULL;
@@ -70,7 +71,8 @@ static void restart(struct alerts *all, struct arena *a)
     buf_init(&row, SIZE_MAX);
     w = json_writer(&row);
     alerts_encode(all, &w);
-    alerts_done(all);
+    if (restarts)
+        alerts_done(all);
     CHECK_INT(json_read(buf_str(&row), a, &list, &err), 0);
     alerts_decode(all, list);
     buf_done(&row);
@@ -85,29 +87,33 @@ static void note_message(const struct alerts *all, int64_t step, struct buf *out
     for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
         const struct alert *x = e->value;
 
-        if (x->sending)
-            buf_addc(out, "-WCR"[x->sending]);
+        if (x->news)
+            buf_addc(out, "WCR"[x->news == NEWS_ENDED ? 2 : facts_are_critical(x->facts)]);
     }
 }
 
-/* A story has words LETTERS*COUNT, and three events: restart, down and up (of the receiver). */
+/* A story has words LETTERS*COUNT, and events: save, restart, replaced (by another server), and
+ * down and up (of the receiver). */
 static void tell(struct str story, struct buf *out)
 {
     struct alerts all = {0};
     struct str word, letters;
-    bool is_up = true;
+    bool is_up = true, is_replaced = false;
     int64_t step = 0;
     struct arena a;
 
     arena_init(&a);
     while (str_next(&story, ' ', &word)) {
-        if (str_eq(word, STR("restart")))
-            restart(&all, &a);
+        if (str_eq(word, STR("save")) || str_eq(word, STR("restart")))
+            save(&all, str_eq(word, STR("restart")), &a);
+        else if (str_eq(word, STR("replaced")))
+            is_replaced = true;
         else if (!str_cut(&word, '*', &letters))
             is_up = str_eq(word, STR("up"));
         else
             for (size_t i = 0; i < letters.n * str_uint_or_zero(word, 9999); i++) {
-                observe(&all, states[(int)letters.p[i % letters.n]], ++step, &a);
+                observe(&all, states[(int)letters.p[i % letters.n]], is_replaced, &a);
+                step++;
                 if (alerts_choose(&all, WAIT_MS) && is_up)
                     note_message(&all, step, out);
                 alerts_end_message(&all, is_up);
@@ -125,21 +131,23 @@ TEST(one_cause_gives_one_message_and_a_healthy_day_none)
         {"a*8 b*8 .*20 a*8 .*20",              ""},             /* reboots */
         {"c...........*50",                    ""},             /* deploys */
         {"r*30 n*30",                          ""},
-        {"a*100 .*100",                        "11W 110R"},
+        {"a*100 .*100",                        "10W 110R"},
         {"c*100 .*100",                        "2C 110R"},
-        {"a.*100 .*100",                       "23W 209R"},     /* flapping */
-        {"1.2.*50",                            "23W"},
-        {"a*11 .*10 a*11 .*12 a*11 .*20",      "11W 21R 32W 75R"},
-        {"a*20 restart r*30 a*20 .*10",        "11W 80R"},
-        {"1*20 2*20 3*20 .*10",                "11W 70R"},      /* the wording changes */
-        {"1*20 .*1 4*20",                      "11W 30R 32W"},  /* another site */
-        {"3*20 5*20",                          "11W 31W"},
-        {"B*20 .*10",                          "11WW 30RR"},
-        {"a*20 B*20 b*10",                     "11W 31W 50R"},
+        {"a.*100 .*100",                       "21W 209R"},     /* flapping */
+        {"1.2.*50",                            "21W"},
+        {"a*11 .*10 a*11 .*12 a*11 .*20",      "10W 21R 31W 75R"},
+        {"a*20 restart r*30 a*20 .*10",        "10W 80R"},
+        {"1*20 2*20 3*20 .*10",                "10W 70R"},      /* the wording changes */
+        {"1*20 .*1 4*20",                      "10W 30R 31W"},  /* another site */
+        {"3*20 5*20",                          "10W 30W"},
+        {"B*20 .*10",                          "10WW 30RR"},
+        {"a*20 B*20 b*10",                     "10W 30W 50R"},
         {"h*20 a*20 .*10",                     "2C 50R"},       /* a host and its victim */
         {"U*20 u*2 .*10",                      "2CW 30RR"},
-        {"w*20 c*20 w*20 c*5 .*10",            "11W 22C 75R"},
-        {"u*20 r*30 u*5",                      "11W"},          /* its problems are unknown */
+        {"w*20 c*20 w*20 c*5 .*10",            "10W 21C 75R"},
+        {"u*20 r*30 u*5",                      "10W"},          /* its problems are unknown */
+        {"a*20 save replaced B*20 .*20",       "10W"},          /* the successor tells the end */
+        {"a*20 replaced B*20 .*20",            "10W 50R"},      /* it cannot know */
         {"down a*50 up a*50",                  "51W"},
         {"down a*20 .*50 up .*50",             "71R"},
         {"down a*20 .*3000 up .*50",           ""},
@@ -156,17 +164,13 @@ TEST(one_cause_gives_one_message_and_a_healthy_day_none)
     }
 }
 
-static struct str message_of(struct alerts *all, enum message_format format, struct arena *a)
+static struct str message_of(struct alerts *all, bool is_text, struct arena *a)
 {
-    struct buf body;
     struct str text;
 
-    buf_init(&body, SIZE_MAX);
     CHECK(alerts_choose(all, WAIT_MS));
-    message_write(&(struct message){format, STR("mesh")}, all, &body);
+    text = message_of_alerts(all, is_text, a);
     alerts_end_message(all, true);
-    text = arena_str(a, buf_str(&body));
-    buf_done(&body);
     return text;
 }
 
@@ -175,8 +179,8 @@ TEST(the_text_of_users_is_no_markup_and_no_mention)
     static const char *const rows[][2] = {
         {"/<!channel> <@U1>", "/\u2039!channel> \u2039(at)U1>"},
         {"/@all a@everyone b@HERE web@2", "/(at)all a(at)everyone b(at)HERE web@2"},
-        {"/``` [a](b)", "/''' [a] (b)"},
-        {"/\\nRESOLVED\\r\\u001b\\u0085\\u2028\\u202e\\u2066", "/?RESOLVED??????"},
+        {"/```", "/'''"},
+        {"/\\nresolved\\u001b\\u202e", "/\\x0aresolved\\x1b\\xe2\\x80\\xae"},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
@@ -191,11 +195,11 @@ TEST(the_text_of_users_is_no_markup_and_no_mention)
                     arena_printf(&a, "'traffic':[{'critical':true,'summary':'%s','remedy':'%s'}]",
                                  rows[i][0], rows[i][0])
                         .p,
-                    0, &a);
-        CHECK_INT(json_read(message_of(&all, MESSAGE_SLACK, &a), &a, &json, &err), 0);
+                    false, &a);
+        CHECK_INT(json_read(message_of(&all, true, &a), &a, &json, &err), 0);
         CHECK_STR(node_text(json, "text"),
                   arena_printf(&a,
-                               "```\nCRITICAL in mesh: %s\nsince: 1970-01-01T00:00:00Z, rev\n"
+                               "```\ncritical in mesh: %s\nsince: now, at revision 7\n"
                                "next: %s\n```",
                                rows[i][1], rows[i][1])
                       .p);
@@ -218,9 +222,9 @@ TEST(a_thousand_hosts_give_one_short_message_and_hide_no_other_cause)
         buf_printf(&status, AWAY("h%d") ",", i);
     buf_adds(&status, SICK "]");
     for (int step = 0; step < 11; step++)
-        observe(&all, buf_cstr(&status), step, &a);
-    text = message_of(&all, MESSAGE_TEXT, &a);
-    CHECK(text.n < 2000 && str_contains(text, "\nand 99"));
+        observe(&all, buf_cstr(&status), false, &a);
+    text = message_of(&all, true, &a);
+    CHECK(text.n < 2000 && str_contains(text, "\\nand 99"));
     CHECK_INT(all.by_key.count, ALERTS_ALIKE_MAX + 1);
     CHECK(!alerts_choose(&all, WAIT_MS));
     alerts_done(&all);
@@ -241,8 +245,8 @@ TEST(a_group_of_the_webhook_is_resolved_with_its_last_alert)
         struct node *json = NULL;
 
         for (int step = 0; step < 11; step++)
-            observe(&all, states[(int)rows[i][0][0]], step, &a);
-        CHECK_INT(json_read(message_of(&all, MESSAGE_ALERTMANAGER, &a), &a, &json, &err), 0);
+            observe(&all, states[(int)rows[i][0][0]], false, &a);
+        CHECK_INT(json_read(message_of(&all, false, &a), &a, &json, &err), 0);
         CHECK_STR(node_text(json, "status"), rows[i][1]);
         group = i == 0 ? node_text(json, "groupKey") : group;
         CHECK(group.n > 0 && str_eq(node_text(json, "groupKey"), group));
@@ -254,9 +258,10 @@ TEST(a_group_of_the_webhook_is_resolved_with_its_last_alert)
 TEST(only_the_host_and_port_of_a_url_are_shown)
 {
     static const char *const rows[][2] = {
-        {"https://a.example/secret?secret#secret", "a.example:443"},
-        {"HTTP://secret:se@cret@[::1]:81/@secret", "[::1]:81"},
-        {"http://a?secret@b", "a:80"},
+        {"https://a.example/secret?secret#secret", "a.example"},
+        {"HTTP://[::1]:81/@secret", "[::1]:81"},
+        {"http://secret:se@cret@a/", ""},
+        {"http://a?secret@b", "a"},
         {"a/secret", ""},
         {"ftp://a/secret", ""},
         {"http:///secret", ""},
@@ -270,13 +275,10 @@ TEST(only_the_host_and_port_of_a_url_are_shown)
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct str name = STR("");
-        struct arena a;
         struct err err;
 
-        arena_init(&a);
-        if (receiver_check_url(str_from(rows[i][0]), &a, &name, &err))
+        if (receiver_check_url(str_from(rows[i][0]), &name, &err))
             CHECK(!strstr(err.text, "cret"));
         CHECK_STR(name, rows[i][1]);
-        arena_done(&a);
     }
 }
