@@ -197,5 +197,6 @@ def test_three_servers_send_one_message_also_without_a_writer():
         r.wait("/hook", "firing", code="server-down")
         r.wait_beats(3)
         assert len(r.news("/hook", code="host-away")) == 1
+        assert r.news("/hook", code="server-down") == ["firing"]
         servers.etcd.members[0].stop()
         r.wait("/hook", "firing", code="etcd-unreachable")
