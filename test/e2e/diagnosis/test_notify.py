@@ -194,7 +194,7 @@ def test_three_servers_send_one_message_also_without_a_writer():
         r.wait_beats(2)
         first = servers.writer()
         first.stop()
-        r.wait("/hook", "firing", code="server-down")
+        assert f"server {first.name} is down" in r.wait("/hook", "firing", code="server-down")["annotations"]["summary"]
         r.wait_beats(3)
         assert len(r.news("/hook", code="host-away")) == 1
         assert r.news("/hook", code="server-down") == ["firing"]

@@ -52,13 +52,14 @@ static void add_trouble(struct causes *all, const struct trouble *t, struct str 
                         struct arena *a)
 {
     const struct str wording = t->is_sentence ? without_figures(t->remedy, a) : STR("");
+    const struct str summary = t->is_sentence ? t->remedy : t->cause;
     const struct cause c = {{[FACT_NAME] = STR("WeftProblem"),
                              [FACT_MESH] = mesh,
                              [FACT_SEVERITY] = STR("warning"),
                              [FACT_CODE] = t->code,
                              [FACT_HOST] = t->host,
-                             [FACT_SUMMARY] = t->cause,
-                             [FACT_DESCRIPTION] = t->is_sentence ? t->remedy : t->cause,
+                             [FACT_SUMMARY] = summary,
+                             [FACT_DESCRIPTION] = summary,
                              [FACT_ACTION] = t->remedy}};
 
     add(&all->by_key, key_of(t->code, t->host, wording, a), &c, a);

@@ -95,18 +95,19 @@ static void add_plain(struct buf *out, const char *label, struct str text)
 
 static void add_alert(const struct alert *x, struct buf *out)
 {
-    const struct str description = x->facts[FACT_DESCRIPTION];
-    const struct str action = x->news == NEWS_ENDED ? STR("") : x->facts[FACT_ACTION];
+    const struct str summary = x->facts[FACT_SUMMARY];
 
     add_plain(out, "\n", x->news == NEWS_ENDED ? STR("resolved") : x->facts[FACT_SEVERITY]);
     add_plain(out, " in ", x->facts[FACT_MESH]);
-    add_plain(out, ": ", x->facts[FACT_SUMMARY]);
-    if (!str_eq(description, x->facts[FACT_SUMMARY]) && !str_eq(description, action))
-        add_plain(out, "\nseen: ", description);
+    add_plain(out, ": ", summary);
+    if (!str_eq(x->facts[FACT_DESCRIPTION], summary))
+        add_plain(out, "\nseen: ", x->facts[FACT_DESCRIPTION]);
     add_plain(out, "\nsince: ", x->facts[FACT_SINCE]);
     add_plain(out, ", ", x->facts[FACT_REVISION]);
-    add_plain(out, "\nuntil: ", x->news == NEWS_ENDED ? x->facts[FACT_UNTIL] : STR(""));
-    add_plain(out, "\nnext: ", action);
+    if (x->news == NEWS_ENDED)
+        add_plain(out, "\nuntil: ", x->facts[FACT_UNTIL]);
+    else if (!str_eq(x->facts[FACT_ACTION], summary))
+        add_plain(out, "\nnext: ", x->facts[FACT_ACTION]);
     buf_addc(out, '\n');
 }
 

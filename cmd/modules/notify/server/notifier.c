@@ -57,6 +57,11 @@ static int64_t round_ms(const struct notifier *n)
 
 /* ---- what the receiver knows ---- */
 
+static bool can_store(const struct server_state *s)
+{
+    return store_is_writer(s->store) && !store_is_stale(s->store);
+}
+
 static int load(struct notifier *n)
 {
     struct store_kv kv;
@@ -114,7 +119,9 @@ static void on_message_done(struct delivery *d, const struct err *err)
         task_wake(&n->task, NOTE_ROUND);
         return;
     }
-    c->retry.first_ms = round_ms(n);
+    /* A server that reaches neither etcd nor the receiver is probably the one that is cut off. An
+     * early retry would deliver its view just when its network is back. */
+    c->retry.first_ms = can_store(n->server) ? round_ms(n) : NOTIFIER_PAUSE_MAX_MS;
     c->retry.max_ms = NOTIFIER_PAUSE_MAX_MS;
     c->next_ms = loop_now_ms(n->server->loop) + backoff_next_ms(&c->retry);
     if (c->retry.failures >= FAILURES_SHOWN)
@@ -218,11 +225,6 @@ static void read_status(struct notifier *n)
     r->owner = n->api;
     n->status = r;
     api_dispatch(r);
-}
-
-static bool can_store(const struct server_state *s)
-{
-    return store_is_writer(s->store) && !store_is_stale(s->store);
 }
 
 static bool should_send(const struct server_state *s)

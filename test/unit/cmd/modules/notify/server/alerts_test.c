@@ -192,7 +192,8 @@ TEST(the_text_of_users_is_no_markup_and_no_mention)
         arena_init(&a);
         for (int step = 0; step < 2; step++)
             observe(&all,
-                    arena_printf(&a, "'traffic':[{'critical':true,'summary':'%s','remedy':'%s'}]",
+                    arena_printf(&a,
+                                 "'traffic':[{'critical':true,'summary':'%s','remedy':'do %s'}]",
                                  rows[i][0], rows[i][0])
                         .p,
                     false, &a);
@@ -200,7 +201,7 @@ TEST(the_text_of_users_is_no_markup_and_no_mention)
         CHECK_STR(node_text(json, "text"),
                   arena_printf(&a,
                                "```\ncritical in mesh: %s\nsince: now, at revision 7\n"
-                               "next: %s\n```",
+                               "next: do %s\n```",
                                rows[i][1], rows[i][1])
                       .p);
         alerts_done(&all);
