@@ -63,21 +63,21 @@ void judge_check_row(struct presences *p, struct str host_id)
         judge_save_soon(p, host_id);
 }
 
-/* Has the host lost its session with a single server, although it is still in use? */
-static bool has_just_gone(const struct presences *p, const struct presence_member *m)
+/* Does the host lack a session with a single server, although it is still in use? */
+static bool is_away_at_stop(const struct presences *p, const struct presence_member *m)
 {
-    return !store_is_shared(p->server->store) && !m->is_new && (!m->is_unseen || m->before_ms) &&
-           judge_away_ms(p, m) >= GONE_MS;
+    return !store_is_shared(p->server->store) && (!m->is_unseen || m->before_ms) &&
+           (m->is_new || judge_away_ms(p, m) >= GONE_MS);
 }
 
 static struct absence_row row_of(const struct presences *p, struct str host_id, bool is_full)
 {
     const struct presence_member *m = map_get(&p->judge.members, host_id);
 
-    if (!m || (m->state == PRESENCE_IN_USE && !(is_full && has_just_gone(p, m))))
+    if (!m || (m->state == PRESENCE_IN_USE && !(is_full && is_away_at_stop(p, m))))
         return (struct absence_row){.host = host_id, .is_over = true};
     return (struct absence_row){.host = host_id,
-                                .away_ms = judge_away_ms(p, m),
+                                .away_ms = MAX(judge_away_ms(p, m), 1), /* 0: it is expected */
                                 .held_ms = m->held_ms,
                                 .is_missing = m->is_missing,
                                 .is_reached = m->is_reached,
@@ -176,6 +176,7 @@ static void cancel_save(struct presence_judge *j)
 void presence_save(struct presences *p)
 {
     struct presence_judge *j = &p->judge;
+    const struct registry_host *h;
     const struct map_entry *e;
     struct err err;
 
@@ -185,9 +186,9 @@ void presence_save(struct presences *p)
     take_unsaved(j, SIZE_MAX);
     for (size_t i = 0; (e = map_each(&p->verdicts, &i));)
         map_put(&j->saving, e->key, j);
-    for (size_t i = 0; (e = map_each(&j->members, &i));) {
-        if (has_just_gone(p, e->value))
-            map_put(&j->saving, e->key, j);
+    for (size_t i = 0; (h = registry_host_each(p->server->registry, &i));) {
+        if (h->state == REGISTRY_ACTIVE && is_away_at_stop(p, judge_member(p, h->id)))
+            map_put(&j->saving, h->id, j);
     }
     end_save(&j->receipt, write_rows(p, &j->saving, true, &err) ? &err : NULL);
 }

@@ -292,6 +292,16 @@ def test_a_dead_host_does_not_hold_up_a_restore():
         assert "behind" not in problems(m)
 
 
+def test_a_start_does_not_await_a_host_that_has_never_connected():
+    with Mesh() as m:
+        m.server()
+        must(m.host("image").weft("join", "--name", "image", m.token()))
+        m.server_process.stop()
+        m.start_server()
+        m.host("shop").join()
+        assert "waits for a report of" not in problems(m)
+
+
 def test_a_restored_server_waits_for_a_host_that_is_away(m):
     web, api, shop = m["web"], m["api"], m["shop"]
     m.server_process.stop()
