@@ -236,8 +236,8 @@ class Etcd:
             raise Failed(f"etcdctl {argv[0]}: {done.stdout}{done.stderr}")
         return done.stdout
 
-    def keys(self, prefix="/weft/"):
-        return self.ctl("get", "--prefix", "--keys-only", prefix).split()
+    def keys(self, prefix="/weft/", revision=0):
+        return self.ctl("get", "--prefix", "--keys-only", "--rev", revision, prefix).split()
 
     def revision(self):
         return json.loads(self.ctl("get", "-w", "json", "/"))["header"]["revision"]

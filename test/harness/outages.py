@@ -175,7 +175,9 @@ class Outages:
             follower.api("GET", "/v1/tokens")
             follower.kill()
             is_deleted = writer.api("DELETE", f"/v1/hosts/{host['name']}")[0] < 300
-            return is_added and is_deleted and self.etcd.revision() == seen + 1 and seen + 1
+            if not (is_added and is_deleted):
+                return None
+            return set(self.etcd.keys(revision=seen)) - set(self.etcd.keys(revision=seen + 1)) and seen + 1
 
         with self.clients.held():
             revision = wait_until("the first change that it misses is a delete", misses_a_delete_first, RECOVERY)
