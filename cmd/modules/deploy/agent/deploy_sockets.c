@@ -129,7 +129,8 @@ static void warn_of_listeners(struct deploy *d, const struct deploy_listeners *n
 }
 
 /* A restart may fit between two looks, but it leaves no socket of the last one. A graceful reload
- * keeps its socket, or opens the new one before it closes the old. */
+ * keeps its socket, or opens the new one before it closes the old. If it does both between two
+ * looks, it counts as a restart, unless the command of the deploy has asked for it. */
 unsigned deploy_look_at_listeners(struct deploy *d, bool is_new_phase)
 {
     struct deploy_listeners now = {0}, *last = &d->listeners;

@@ -210,7 +210,7 @@ static const struct node *code_of(struct source *s, const struct node *item)
 
     if (str_ends(type, STR(".Wasm")) || str_ends(text_at(config, "typeUrl"), STR(".Wasm"))) {
         REFUSE(s, item, "a patch that inserts a Wasm filter cannot be converted")->hint =
-            STR("write a WasmPlugin for the module: docs/guides/wasm.md");
+            STR("write a WasmPlugin for the module: docs/guides/extensions.md");
         return NULL;
     }
     if (!str_ends(type, STR(".Lua")) &&
@@ -225,7 +225,7 @@ static const struct node *code_of(struct source *s, const struct node *item)
                "a patch of %.*s cannot be converted unless it inserts the filter "
                "envoy.filters.http.lua",
                STR_ARG(text_at(item, "applyTo")))
-            ->hint = STR("docs/guides/lua.md lists what replaces other patches");
+            ->hint = STR("docs/guides/extensions.md lists what replaces other patches");
         return NULL;
     }
     allow_only(s, value, "name typedConfig");
