@@ -1,5 +1,5 @@
 /* weft top (top.c), and the findings about the traffic in weft status. Only causes are listed; each
- * names the services that it affects. docs/reference/http-api.md has the members of a finding. */
+ * names the services that it affects. cmd/server/api/shapes.yaml has the members of a finding. */
 #include <stdio.h>
 
 #include "cmd/cli/call.h"

@@ -1,5 +1,6 @@
-/* GET /v1/traffic/counts: the history, summed by any of its dimensions. docs/reference/http-api.md
- * has the query and the response.
+/* GET /v1/traffic/counts: the history, summed by any of its dimensions. cmd/server/api/shapes.yaml
+ * has the response. Its `from` and `to` are the period that it really covers. In rows by route or
+ * cause, a refusal by the destination shows as the status that the caller got.
  *
  * Ownership: the texts of a query are in the arena that it was read with.
  */
