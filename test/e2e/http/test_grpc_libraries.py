@@ -5,7 +5,7 @@
     mesh      through both agents
 
 What the client and the handler saw must be the same in all, and the agents must have counted it. WEFT_SEED chooses the
-calls. docs/explanations/grpc.md lists the differences that are allowed here.
+calls. docs/explanations/transparency.md lists the differences that are allowed here.
 """
 
 import collections

@@ -1,6 +1,6 @@
 /* Detects anomalies ("findings") in the calls to each service at one moment. Each kind of finding
  * is a table row with a condition, a window and message templates. docs/explanations/counts.md
- * lists the kinds with their thresholds.
+ * lists the kinds.
  *
  * A service, or an instance, is judged by the last minute, or by the last five if that minute had
  * few calls.

@@ -5,7 +5,8 @@
  * are not counted: jobs start and end there at any time.
  *
  * A change counts if it is sudden, follows steady traffic, and has no precedent in the last week.
- * It then lasts until the traffic is as before. docs/explanations/counts.md has the figures.
+ * It then lasts until the traffic is as before, or for a day. Changes are reported only after
+ * 25 minutes of calls.
  *
  * Ownership: texts are copied. The history owns the table, and stores it with its own counts.
  * Limits:    VOLUMES_MAX.
