@@ -3,7 +3,8 @@
  * Flow:      changes are made one at a time and in order, so that a program never races with
  *            itself.
  * Ownership: a record belongs to its caller from acme_dns_add to acme_dns_remove, and is freed once
- *            it has been removed. acme_dns_free abandons the changes that are not finished.
+ *            it has been removed. acme_dns_free abandons the changes that are not finished, so a
+ *            record stays in the zone if the server stops during a validation.
  * Errors:    a failure to add goes to `done`, a failure to remove to the log.
  * Threads:   the loop given.
  * Source:    RFC 8555, 8.4.

@@ -1,4 +1,6 @@
-/* Decides which instances of a service may be deployed now.
+/* Decides which instances of a service may be deployed now. An instance counts against
+ * --max-unavailable if it is in a deploy, unhealthy, drained, or on a disconnected host.
+ * A standby does not count, nor does a drained instance beside another one on its host.
  *
  * Flow:      an agent reports the state of its deploy to the writer, again and again. Waiting
  *            deploys get their turns in the order of their first reports. A failure stops all that
