@@ -3,7 +3,8 @@
  *
  * Flow:      upstream_peer.c chooses how a call travels (docs/explanations/agent-connections.md):
  *            as a stream of a shared connection (upstream_mux.c), on a connection that was kept
- *            ready (upstream_ready.c), or on a new one.
+ *            ready (upstream_ready.c), or on a new one. Calls through another network's gateway
+ *            share no connection, because a gateway balances only connections.
  * Ownership: the worker's. A peer outlives all that is in its lists.
  */
 #pragma once

@@ -1,7 +1,8 @@
 /* What has lately happened to the instances of services: starts, restarts, stops and new labels.
  *
  * Flow:      each round compares the roster with the one before, so a change is known to have
- *            happened between two rounds. A server that starts knows of none.
+ *            happened between two rounds. A server that starts knows of none. The restart of a
+ *            container that has its own network is not seen.
  * Ownership: texts are copied.
  * Units:     *_ms are of the wall clock.
  */
