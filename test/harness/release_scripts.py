@@ -34,10 +34,11 @@ from fixtures.guides import steps
 from mesh import PATIENCE, ROOT, Failed, Host, Mesh, binary, wait_until
 from releases import RELEASES, program_of, tree_of
 
+# A release has only some of these pages.
 STORIES = {
     "guides": """first-mesh services health drain balancing moving-in canary changes git gateway
         external-services egress sites strict-mtls authorization troubleshooting tracing certificates own-ca
-        ca-passphrase hosts removing-hosts grants operators teams console backup upgrade lua wasm grpc""",
+        ca-passphrase hosts removing-hosts grants operators teams console backup upgrade lua wasm extensions grpc""",
     "last-instance": "first-mesh drain",
 }
 RECORDINGS = ROOT / "test/scripts"
@@ -227,7 +228,7 @@ class Recorder(Script):
 
 def read_guides(release: str, story: str) -> list[Step]:
     docs, found = tree_of(RELEASES[release]) / "docs", []
-    for page in STORIES[story].split():
+    for page in (page for page in STORIES[story].split() if (docs / f"guides/{page}.md").exists()):
         for host, command, output in steps(docs / f"guides/{page}.md"):
             for name in EXAMPLES.findall(command):
                 text = (docs / "examples" / name).read_text()

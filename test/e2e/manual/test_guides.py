@@ -18,14 +18,13 @@ pytestmark = pytest.mark.sequential
 # In the order in which an operator reads them: each builds on those before.
 PAGES = (
     "first-mesh services health drain balancing moving-in canary changes git gateway external-services "
-    "egress sites strict-mtls authorization troubleshooting tracing certificates own-ca ca-passphrase hosts "
-    "removing-hosts grants operators teams console backup upgrade lua wasm grpc"
+    "egress sites strict-mtls authorization troubleshooting tracing certificates hosts "
+    "removing-hosts grants operators teams console backup upgrade extensions grpc"
 ).split()
 # Guides of alternatives, which are not read from top to bottom. The tests of their subjects take recipes from them.
-RECIPES = ("install", "fleet", "providers", "sign-on", "acme", "containers", "site-options")
+RECIPES = ("install", "fleet", "providers", "sign-on", "acme", "containers")
 # Commands that stand without a prompt, and why the test cannot run them.
 NOT_RUN = {
-    "systemd-ask-password": "it asks at a terminal, and systemd-creds would use this machine's key",
     "systemctl edit": "it opens an editor",
     "weft console": "it runs until it is interrupted; test_console.py runs it",
     "weft tap": "it runs until it is interrupted",
