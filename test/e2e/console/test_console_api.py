@@ -13,7 +13,7 @@ from conftest import APP
 from fixtures.api import connect_from, credential
 from mesh import PORT, PYTHON, ROOT, wait_until
 
-PAGE = ROOT / "cmd" / "console" / "page"
+PAGE = ROOT / "cmd/modules/console/page"
 DENY = """
 apiVersion: security.istio.io/v1
 kind: AuthorizationPolicy
