@@ -7,6 +7,7 @@
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/endpoints.h"
+#include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/withdrawals.h"
 #include "cmd/agent/host/groups.h"
@@ -253,6 +254,7 @@ void agent_apply_services(struct agent *a, bool is_offer_new)
     agent_rebuild_self(a);
     agent_compile_again(a);
     agent_refresh_capture(a); /* ports are closed even if nothing could be compiled */
+    drains_follow_services(a->parts.drains);
     agent_tell_modules(&a->state, MODULE_SERVICES);
     if (!is_offer_new)
         return;

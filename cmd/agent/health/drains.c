@@ -23,13 +23,14 @@
 #define ALL          "*"
 #define UNFINISHED   "unfinished" /* in the file: the time that these drains have left */
 #define WAS_DOWN     "wasDown"    /* in the file and in the list: see drain.down */
+#define OF_FILES     "ofFiles"    /* in the file: see drain.is_of_file */
 #define LOOK_MS      100
 #define GRACE_MS     2000 /* for an application that was down, and may have been started since */
 #define LISTED_MS    3000 /* beyond the wait of a command, which must not take the end for success */
 #define ANNOUNCED_MS 2000
 #define NAME_BYTES   1024
 
-enum drain_state { TELLING, CLOSING, DRAINED, RETURNING, ANNOUNCED, OVER };
+enum drain_state { TELLING, CLOSING, DRAINED, RETURNING, ANNOUNCED, REMOVED, OVER };
 static const char *const state_names[] = {"telling callers", "closing connections", "drained",
                                           "returning"};
 
@@ -46,6 +47,7 @@ struct drain {
     int64_t grace_ms;                   /* until when one that returns waits for `down` too */
     uint64_t offers_before;             /* uplink.offers_sent at its beginning */
     bool is_shutdown;
+    bool is_of_file;     /* a file has declared its service */
     bool is_unconfirmed; /* no server had answered its registration when it was finished */
     unsigned closed;     /* connections at the deadline */
     char lack[300];      /* why one that returns is not ready */
@@ -96,6 +98,24 @@ static const struct local_service *find_service(const struct agent_state *a, str
             return &a->local.services[i];
     }
     return NULL;
+}
+
+static bool is_of_file(const struct agent_state *a, struct str name)
+{
+    const struct local_service *s = find_service(a, name);
+
+    return s && s < a->local.services + a->local.written_count && !str_eq(name, STR(ALL));
+}
+
+/* Do callers still have the service from this host, although it is no longer declared? */
+static bool is_leaving(const struct agent_state *a, struct str name)
+{
+    const struct local_service *former;
+    bool is = false;
+
+    for (size_t i = 0; !is && (former = transition_former(a->transition, i)); i++)
+        is = is_named(former, name);
+    return is;
 }
 
 static struct drain *find(const struct drains *d, struct str name, unsigned states)
@@ -224,6 +244,14 @@ static void save(const struct drains *d)
         json_str(&w, NULL, x->down);
     }
     json_end(&w);
+    json_object(&w, OF_FILES);
+    for (struct drain *x = NULL; (x = next_in(d, x, IN_FORCE));) {
+        if (!x->is_of_file)
+            continue;
+        json_key(&w, x->name);
+        json_bool(&w, NULL, true);
+    }
+    json_end(&w);
     json_end(&w);
     (void)state_file_save(d->agent->files, &file, &b, NULL);
     buf_done(&b);
@@ -295,6 +323,7 @@ static void load(struct drains *d)
             continue;
         x = add(d, n->key, 0, DRAINED);
         x->since_ms = since_ms;
+        x->is_of_file = node_get(node_get(all, STR(OF_FILES)), n->key) != NULL;
         set_down(x, down ? down->text : STR_NONE);
     }
     unfinished = all ? node_get(all, STR(UNFINISHED)) : NULL;
@@ -392,16 +421,53 @@ static void step_announced(struct drains *d, struct drain *x, int64_t now)
     agent_notify(d->agent, AGENT_OFFER_CHANGED);
 }
 
+static void end_one(struct drains *d, struct drain *ended)
+{
+    const struct local_set *local = &d->agent->local;
+
+    (void)each_port(d, ended, PORT_UNDRAIN);
+    for (size_t i = 0; i < local->service_count; i++) {
+        if (is_named(&local->services[i], ended->name))
+            readiness_reset(d->agent->readiness, &local->services[i]);
+    }
+    ended->state = OVER;
+    for (struct drain *x = NULL;
+         (x = next_in(d, x,
+                      BIT(CLOSING) | BIT(DRAINED)));) /* another drain may cover the same ports */
+        (void)each_port(d, x, PORT_DRAIN);
+    save(d);
+}
+
+static void follow_services(struct drains *d)
+{
+    const struct agent_state *a = d->agent;
+
+    for (struct drain *x = NULL; !a->is_replaced && (x = next_in(d, x, BIT(DRAINED)));) {
+        const bool is_declared = find_service(a, x->name) != NULL;
+
+        if (is_declared && x->is_of_file != is_of_file(a, x->name)) {
+            x->is_of_file = !x->is_of_file;
+            save(d);
+        } else if (!is_declared && x->is_of_file && !is_leaving(a, x->name)) {
+            log_info("the drain ends with its service name=%.*s", STR_ARG(x->name));
+            end_one(d, x);
+            x->state = REMOVED;
+            agent_notify(d->agent, AGENT_STATUS_CHANGED);
+        }
+    }
+}
+
 static void run(struct task *t, unsigned notes)
 {
     static void (*const steps[OVER])(struct drains *, struct drain *, int64_t) = {
-        step_telling, step_closing, NULL, step_returning, step_announced};
+        step_telling, step_closing, NULL, step_returning, step_announced, NULL};
     const unsigned moving = UNDER_WAY | BIT(RETURNING) | BIT(ANNOUNCED);
     struct drains *d = CONTAINER(t, struct drains, task);
 
     (void)notes; /* the timer's */
     for (struct drain *x = NULL; (x = next_in(d, x, moving));)
         (x->is_shutdown ? step_shutdown : steps[x->state])(d, x, loop_now_ms(d->agent->loop));
+    follow_services(d);
     drop(d, BIT(OVER));
     if (next_in(d, NULL, moving))
         timer_in(&d->timer, LOOK_MS);
@@ -446,11 +512,12 @@ int drains_begin(struct drains *d, struct str service, int64_t deadline_ms, stru
     is_new = !x || x->is_shutdown;
     if (!x)
         log_info("draining service name=%.*s", STR_ARG(name));
-    forget(d, name, BIT(RETURNING) | BIT(ANNOUNCED));
+    forget(d, name, BIT(RETURNING) | BIT(ANNOUNCED) | BIT(REMOVED));
     x = add(d, name, IN_FORCE, TELLING);
     if (is_new)
         find_down(d, x);
     x->is_shutdown = false;
+    x->is_of_file = is_of_file(d->agent, name);
     x->offers_before = d->agent->uplink ? d->agent->uplink->offers_sent : 0;
     x->propagated_ms = now + DRAIN_PROPAGATION_MS;
     x->deadline_ms = now + DRAIN_PROPAGATION_MS + deadline_ms;
@@ -480,24 +547,6 @@ bool drains_is_shutdown(const struct drains *d)
     return d && d->is_shutdown;
 }
 
-static void end_one(struct drains *d, struct drain *ended)
-{
-    const struct local_set *local = &d->agent->local;
-
-    log_info("service is in use again name=%.*s", STR_ARG(ended->name));
-    (void)each_port(d, ended, PORT_UNDRAIN);
-    for (size_t i = 0; i < local->service_count; i++) {
-        if (is_named(&local->services[i], ended->name))
-            readiness_reset(d->agent->readiness, &local->services[i]);
-    }
-    ended->state = OVER;
-    for (struct drain *x = NULL;
-         (x = next_in(d, x,
-                      BIT(CLOSING) | BIT(DRAINED)));) /* another drain may cover the same ports */
-        (void)each_port(d, x, PORT_DRAIN);
-    save(d);
-}
-
 static void begin_return(struct drains *d, struct str name, struct str down, int64_t wait_ms)
 {
     const int64_t now = loop_now_ms(d->agent->loop);
@@ -517,12 +566,13 @@ int drains_end(struct drains *d, struct str service, int64_t wait_ms, struct err
     const struct drain *returning = find(d, name, BIT(RETURNING));
     /* The drain of the whole host also knows of a spare instance that was drained and stopped. */
     const struct drain *all = service.n ? NULL : find(d, name, IN_FORCE);
-    bool has_one = returning != NULL;
+    bool has_one = returning || find(d, name, BIT(REMOVED));
 
     if (d->is_shutdown)
         return err_set(
             err, ERR_MISSING,
             "this host is drained for a shutdown, which only a restart of the agent ends");
+    forget(d, name, BIT(REMOVED));
     EACH_MODULE (m, d->agent, undrain)
         has_one |= m->hooks->undrain(m->self, service);
     if (has_one)
@@ -530,6 +580,7 @@ int drains_end(struct drains *d, struct str service, int64_t wait_ms, struct err
     for (struct drain *x = NULL; (x = next_in(d, x, IN_FORCE));) {
         if (service.n && !str_eq(name, x->name))
             continue;
+        log_info("service is in use again name=%.*s", STR_ARG(x->name));
         end_one(d, x);
         begin_return(d, x->name, all ? all->down : x->down, wait_ms);
         has_one = true;
@@ -541,6 +592,12 @@ int drains_end(struct drains *d, struct str service, int64_t wait_ms, struct err
                                      : "");
     notify_changed(d);
     return 0;
+}
+
+void drains_follow_services(struct drains *d)
+{
+    if (next_in(d, NULL, BIT(DRAINED)))
+        timer_in(&d->timer, 0);
 }
 
 void drains_reload(struct drains *d)

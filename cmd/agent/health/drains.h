@@ -10,6 +10,10 @@
  * application is ready (readiness.h), for the commands that wait for that. An application that was
  * down before the drain gets only two seconds. No step needs a server.
  *
+ * A drain also ends when its service leaves services.d. It is then `removed`: it has no effect, but
+ * a script may still end it. The drain of a container or of Consul's API outlasts its service,
+ * which goes with every stop of the program.
+ *
  * Flow:      the pages /drain and /undrain and the server start and end drains. health.c calls
  *            drains_has().
  * Ownership: the agent owns it.
@@ -50,6 +54,8 @@ int drains_end(struct drains *d, struct str service, int64_t wait_ms, struct err
  * so before they look for another instance, at least one sees the other. */
 void drains_announce(struct drains *d, struct str service);
 bool drains_is_announced(const struct drains *d, const struct local_service *s);
+/* Call this after the host's services have changed. */
+void drains_follow_services(struct drains *d);
 /* Replace the drains with the saved ones, after another process may have changed them. */
 void drains_reload(struct drains *d);
 /* Handle the message "drain" or "undrain". */

@@ -5,6 +5,7 @@ import os
 import pty
 
 import pytest
+from fixtures.hand_over import replace
 from mesh import APP, PATIENCE, Mesh, binary, wait_until
 
 REFUSED, TIMED_OUT = 5, 8
@@ -77,3 +78,26 @@ def test_a_last_instance_is_drained_with_a_warning_unless_it_is_to_be_kept(m, wh
     assert code == REFUSED and "--keep-last keeps the last instance" in said
     assert drain(m, where, line + " --keep-last --force")[0] == 2
     assert drain(m, where, line + " --force")[0] == 0
+
+
+@pytest.mark.parametrize("how", ["reload", "restart"])
+def test_a_drain_ends_with_its_service(m, how):
+    web = m["web"].service("moved", 8083, protocol="http").app(f"moved-{how}", 8083, APP)
+
+    def drain_and_remove():
+        web.weft("agent", "reload").check_returncode()
+        web.weft("drain", "moved", "--force").check_returncode()
+        (web.config / "services.d/moved.ini").unlink()
+        if how == "reload":
+            web.weft("agent", "reload").check_returncode()
+        else:
+            replace(web)
+            web.settle()
+
+    drain_and_remove()
+    assert "moved is drained" not in web.weft("status").stdout
+    web.service("moved", 8083, protocol="http").weft("agent", "reload").check_returncode()
+    m.wait_service(web, "http://moved:8083/")
+    drain_and_remove()
+    assert [web.weft("undrain", "moved").returncode == 0 for _ in range(2)] == [True, False]  # as scripts for 0.8.0 do
+    web.apps[f"moved-{how}"].stop()
