@@ -8,6 +8,7 @@
 #include "cmd/agent/agent_private.h"
 
 #include "cmd/agent/capture/backstop.h"
+#include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/disk/state_file.h"
@@ -357,6 +358,7 @@ void agent_loop_init(struct agent *a)
 {
     struct host_loop *h = a->host_loop = MEM_NEW(struct host_loop);
 
+    nft_socket_keep(); /* without a free descriptor, the rules would seem to be gone */
     h->agent = a;
     h->changes = &a->changes;
     task_init(&h->task, a->state.loop, run);

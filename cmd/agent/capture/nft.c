@@ -234,7 +234,7 @@ bool nft_has_table(const char *name)
     struct nft_message request;
     struct buf answer;
     struct err ignored;
-    int fd = nft_socket_open(&ignored);
+    int fd = nft_socket_borrow(&ignored);
     bool has;
 
     if (fd < 0)
@@ -244,7 +244,7 @@ bool nft_has_table(const char *name)
     buf_init(&answer, NFT_MESSAGE_BYTES);
     has = nft_query(fd, &request, &answer) == 0;
     buf_done(&answer);
-    (void)close(fd);
+    nft_socket_return(fd);
     return has;
 }
 

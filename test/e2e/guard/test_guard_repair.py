@@ -1,8 +1,11 @@
 """The agent undoes edits of its guard, and status shows that it did."""
 
+import contextlib
+import resource
+
 import pytest
 from fixtures.documents import STRICT
-from mesh import APP, Mesh, wait_until
+from mesh import APP, Mesh, UnixHTTP, wait_until
 
 NOTE = "has removed or changed weft's rules"
 # By backend: a change that does not concern weft, an edit of the guard, and the command that shows it.
@@ -37,3 +40,28 @@ def test_an_edit_is_undone_and_noted(backend):
         wait_until("status shows the repair", lambda: NOTE in h.weft("status").stdout, every=0.2)
         assert h.run(show).stdout == before
         wait_until("the server shows it too", lambda: NOTE in m.control.weft("status").stdout, every=0.2)
+
+
+def test_an_agent_without_a_free_descriptor_still_finds_its_rules():
+    def review_host():
+        page.request("POST", "/settle")
+        with page.getresponse() as response:
+            assert response.status == 200 and response.read()
+
+    def holder():
+        return next((p["pid"] for p in h.status()["processes"] if p["name"] == "weft-guard"), None)
+
+    with Mesh(capture="nftables") as m:
+        m.server()
+        m.apply(STRICT)
+        h = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join().settle()
+        before = wait_until("the backstop has its holder", holder)
+        with contextlib.closing(UnixHTTP(h.agent_socket)) as page:
+            review_host()
+            limits = resource.prlimit(h.agent.pid, resource.RLIMIT_NOFILE)
+            resource.prlimit(h.agent.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+            assert h.run(EDITS["nftables"][0]).returncode == 0
+            review_host()
+            resource.prlimit(h.agent.pid, resource.RLIMIT_NOFILE, limits)
+        h.settle()
+        assert NOTE not in h.weft("status").stdout + h.agent.text() and holder() == before
