@@ -120,7 +120,8 @@ static void on_barrier(struct store_wait *w, bool is_current)
 }
 
 /* With several servers, the welcome waits until this one has all that the agent can have seen at
- * another, and then until the writer has stored the registration. */
+ * another, and then until the writer has stored the registration. A single server comes here after
+ * a failed write. */
 static void hold_hello(struct session *x, const struct node *msg)
 {
     struct buf text;
@@ -158,7 +159,9 @@ static void handle_hello(struct session *x, const struct node *msg)
     if (registration_set_address(s, str_from(x->host_id), x->address, &err))
         log_error("the address stays as it was: %s", err.text);
     session_register_services(x, node_get(msg, STR("services")), false);
-    if (!x->closed)
+    if (x->unstored.services.n > 0)
+        hold_hello(x, msg);
+    else if (!x->closed)
         greet(x, msg);
 }
 

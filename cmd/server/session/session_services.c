@@ -240,7 +240,10 @@ void session_register_services(struct session *x, const struct node *list, bool 
     registration_init(&new);
     if (registration_apply(x->server, str_from(x->host_id), list, &new, &changed, &err)) {
         registration_done(&new);
-        session_close(x, err.text); /* the agent reconnects and registers again */
+        if (err.code == ERR_FULL || err.code == ERR_IO)
+            register_later(x, list, is_again);
+        else
+            session_close(x, err.text); /* the agent reconnects and registers again */
         return;
     }
     if (changed)

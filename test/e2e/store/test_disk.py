@@ -280,6 +280,34 @@ def moments(process, pattern):
     return [seconds(at) for at in re.findall(rf"(?m)^(\S+Z) .*{pattern}", process.text())]
 
 
+def test_a_host_stays_connected_to_a_server_that_cannot_store_its_drain():
+    def is_in_use():
+        return "(not used)" not in control.weft("get", "endpoints", "web").stdout
+
+    def check_refusal():
+        done = control.weft("host", "undrain", "web")
+        assert done.returncode == 4 and "free some space" in done.stderr, done.stderr
+
+    with Mesh() as m:
+        control = m.server()
+        m.server_process.stop()
+        disk = Disk(control.dir / "board")
+        control.env.update(LD_PRELOAD=str(shim()), SHIM_DIR=str(control.state), SHIM_CONTROL=str(disk.path))
+        m.start_server()
+        web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join().settle()
+        disk.fail(errno.ENOSPC)
+        assert "no server has confirmed the drain" in web.weft("drain", "web", "--force").stderr
+        check_refusal()
+        web.agent.kill()
+        web.start_agent()
+        wait_until("the new agent is let in", lambda: "server connected" in web.agent.text())
+        check_refusal()
+        wait_until("status has the cause", lambda: "of host web are not stored" in control.weft("status").stdout, 60)
+        assert is_in_use()
+        disk.heal()
+        wait_until("the drain is stored", lambda: not is_in_use())
+
+
 def test_renewals_wait_for_a_server_with_a_full_disk():
     with Mesh() as m:
         control = m.server()
