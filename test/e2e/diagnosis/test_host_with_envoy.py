@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import time
 
 import pytest
@@ -145,3 +146,28 @@ def test_a_folder_too_long_for_a_socket_costs_only_the_admin_pages(api):
     assert done.returncode == 0 and "no admin pages" in done.stderr
     assert "admin" not in json.loads((folder / "envoy.json").read_text())
     wait_report(api, "no admin socket")
+
+
+def test_a_renewal_learns_the_addresses_of_the_servers():
+    with Mesh() as m:
+        control = m.server()
+        host = behind_envoy(m.host("api"), "api").join(start=False)
+        ini, folder = control.config / "server.ini", host.dir / "envoy"
+        folder.mkdir()
+
+        def renew_after_advertising(ports):
+            m.server_process.stop()
+            addresses = ",".join(f"{control.ip4}:{port}" for port in ports)
+            ini.write_text(re.sub(r"(?m)^advertise.*", f"advertise = {addresses}", ini.read_text()))
+            m.start_server()
+            host.weft("envoy-bootstrap", folder).check_returncode()
+            (cluster,) = (c for c in bootstrap()["static_resources"]["clusters"] if control.ip4 in str(c))
+            endpoints = cluster["load_assignment"]["endpoints"][0]["lb_endpoints"]
+            return [e["endpoint"]["address"]["socket_address"]["port_value"] for e in endpoints]
+
+        def bootstrap():
+            return json.loads((folder / "envoy.json").read_text())
+
+        assert renew_after_advertising([7001]) == [m.port, 7001]
+        assert renew_after_advertising([m.port, 7002]) == [m.port, 7001, 7002]
+        assert renew_after_advertising(range(7001, 7009)) == list(range(7001, 7009))

@@ -4,6 +4,7 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -18,9 +19,11 @@
 #include "cmd/modules/envoy/cli/local_envoy.h"
 #include "cmd/modules/envoy/translate/bootstrap.h"
 #include "cmd/modules/envoy/translate/node.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
@@ -152,6 +155,32 @@ static int call(struct envoy_host *h, bool with_certificate, const char *path, s
     return member_call(&caller, path, body, &h->arena, out, err);
 }
 
+/* Store the new addresses of the list. The known ones have worked, so they stay if they fit. */
+static int learn_servers(struct envoy_host *h, struct str list, struct err *err)
+{
+    struct agent_member *m = &h->member;
+    bool has_new = false;
+    struct str name;
+
+    while (str_next(&list, ',', &name)) {
+        size_t at = 0;
+
+        while (at < m->server_count && !str_eq(name, str_from(m->servers[at])))
+            at++;
+        if (at < m->server_count)
+            continue;
+        if (m->server_count == COUNT(m->servers)) {
+            mem_free(m->servers[0]);
+            m->server_count--;
+            memmove(m->servers, m->servers + 1, m->server_count * sizeof(*m->servers));
+        }
+        NEXT_SLOT(m->servers, m->server_count, COUNT(m->servers)) = str_dup(name);
+        has_new = true;
+    }
+    h->bootstrap.server_count = m->server_count;
+    return has_new ? agent_member_write(h->settings.state_dir, m, err) : 0;
+}
+
 /* Only the host's key is used, so that renewal works after the certificate has expired. */
 static int renew(struct envoy_host *h, struct err *err)
 {
@@ -169,7 +198,8 @@ static int renew(struct envoy_host *h, struct err *err)
     b->chain = node_text(answer, "certificate");
     b->roots = node_text(answer, "roots");
     return file_write(state_path(h, "roots.pem"), b->roots, 0644, err) ||
-                   file_write(state_path(h, "host.crt"), b->chain, 0644, err)
+                   file_write(state_path(h, "host.crt"), b->chain, 0644, err) ||
+                   learn_servers(h, node_text(answer, "servers"), err)
                ? -1
                : 0;
 }
