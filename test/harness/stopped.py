@@ -42,4 +42,7 @@ class Stopped:
         wait_until("the thread waits for work", self._stop_while_waiting)
 
     def __exit__(self, *_: object) -> None:
-        self._ptrace(self.DETACH)
+        if pathlib.Path(f"/proc/{self.tid}/stat").read_text().rpartition(") ")[2].startswith("Z"):
+            os.waitpid(self.tid, self.WALL)  # it was killed, and stays until its tracer has seen that
+        else:
+            self._ptrace(self.DETACH)

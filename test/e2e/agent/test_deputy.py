@@ -9,6 +9,7 @@ import usage
 from conftest import APP
 from fixtures.hand_over import STRICT, replace
 from mesh import Mesh, wait_until
+from stopped import Stopped
 
 ACCOUNT, NET_ADMIN = 61234, 1 << 12
 
@@ -75,11 +76,12 @@ def test_the_agent_ends_without_its_deputy_and_the_guard_stays(m, name, sent, sa
 
 
 def test_a_killed_agent_takes_a_hanging_deputy_along(m):
+    """SIGSTOP would not do: the kernel continues a stopped process group when its parent ends."""
     host = m.host("killed").join()
     deputy = process_of(host, "weft-deputy")
-    os.kill(deputy, signal.SIGSTOP)
-    host.agent.kill()
-    wait_until("the deputy has ended", lambda: not runs(deputy))
+    with Stopped(deputy):
+        host.agent.kill()
+        wait_until("the deputy has ended", lambda: not runs(deputy))
 
 
 def test_an_agent_with_a_deputy_and_one_without_take_over_from_each_other(m):
