@@ -348,6 +348,14 @@ bool instances_await_health(enum service_id application)
 
 /* A database that fails its check is a standby, so it has no such build. Only the calls in progress
  * may fail when a good build becomes unready. */
+/* If one of two primaries closes its port, the other may have old data. Callers then wait for the
+ * server's word for as long as they have a session, also one that is silent. */
+static bool needs_server(const struct step *s)
+{
+    return s->service == DB && s->choice == BUILD_NONE && model_has_rivals(&model) &&
+           !faults_spare_roles();
+}
+
 bool run_build(const struct step *s)
 {
     const struct instance *x = instance_of(s);
@@ -357,6 +365,8 @@ bool run_build(const struct step *s)
         (s->service == DB && (s->choice == BUILD_SICK || s->choice == BUILD_UNREADY)))
         return false;
     judge_excuse(s->service, NEVER);
+    if (needs_server(s))
+        instance_follow_change(s);
     instance_replace_program(s, x->port, s->choice);
     judge_follow_health(s->service);
     instances_await_health(s->service);
