@@ -107,7 +107,7 @@ $(if $(filter 1,$(GUIDED)),$(if $(IS_GUIDED),,$(info note: only gcc with -O2 use
 WHOLE     := -w -flto=auto -fno-plt --param hot-bb-count-ws-permille=999
 LINKED    := $(if $(IS_GUIDED),$(WHOLE) \
     $(foreach c,$(SRC),$(if $(filter $c,$(HOT)),$(B)/guided,$(O))/$(c:.c=.o)),$(OBJ))
-LINK_KIND := $(B)/linked-$(if $(IS_GUIDED),guided,plain)
+LINK_KIND := $(B)/linked-$(TLS)-$(if $(IS_GUIDED),guided,plain)
 
 all: $(B)/$(NAME)
 

@@ -20,6 +20,11 @@ DEPS = (ROOT / os.environ.get("DEPS", "build/deps")).resolve()
 RELEASES = dict(re.findall(r"(?m)^\| (\d+\.\d+\.\d+)[^|]*\| ([0-9a-f]+) \|", (ROOT / "docs/changelog.md").read_text()))
 LAST_VERSION, LAST = next(iter(RELEASES.items()))
 VERSION = re.findall(r"(?m)^VERSION := (.*)", (ROOT / "Makefile").read_text())[0]  # of this tree
+DEFAULT_TLS = re.findall(r"(?m)^DEFAULT_TLS := (.*)", (ROOT / "Makefile").read_text())[0]
+BUILDS = {
+    name: ROOT / "build" / ("release" if name.lower() == DEFAULT_TLS else f"release-{name.lower()}") / "weft"
+    for name in ("mbedTLS", "OpenSSL")
+}
 
 
 def make(tree, *words):

@@ -11,11 +11,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from fixtures.acme import make_certificate
-from mesh import NETNS_ETC, PYTHON, ROOT, Mesh, wait_until
+from mesh import NETNS_ETC, PYTHON, Mesh, wait_until
+from releases import BUILDS
 from usage import cpu_ms, memory_mb
 
 pytestmark = pytest.mark.takes_long
-BUILDS = {"mbedTLS": ROOT / "build/release/weft", "OpenSSL": ROOT / "build/release-openssl/weft"}
 SITES = 1000
 PEM = serialization.Encoding.PEM
 AUTHORITY = """

@@ -10,7 +10,7 @@ import pytest
 from conftest import APP
 from machine import Site
 from mesh import PYTHON, ROOT, Capture, Mesh
-from releases import dist, make
+from releases import DEFAULT_TLS, dist, make
 from releases import dist_file as one
 
 pytestmark = pytest.mark.takes_long
@@ -148,13 +148,14 @@ def test_apt_installs_from_the_repository_only_with_its_key():
         assert h.run("apt-get", "update").returncode != 0
         shutil.copy(one("weft.asc"), h.path("/etc/apt/keyrings"))
         h.must("apt-get update && apt-get -y --no-install-recommends install weft", seconds=300)
-        assert h.path("/usr/bin/weft").read_bytes() == one(f"*-{NATIVE}").read_bytes()
+        assert h.path("/usr/bin/weft").read_bytes() == one(f"*-{NATIVE}", DEFAULT_TLS).read_bytes()
         version = h.must("dpkg-query --show --showformat '${Version}' weft")
-        for wanted, library in ("*+openssl", "openssl"), (version, "mbedtls"), ("*+openssl", "openssl"):
+        (other,) = {"mbedtls", "openssl"} - {DEFAULT_TLS}
+        for wanted, library in (f"*+{other}", other), (version, DEFAULT_TLS), (f"*+{other}", other):
             h.must(f"apt-get -y --no-install-recommends --allow-downgrades install 'weft={wanted}'", seconds=300)
             assert h.path("/usr/bin/weft").read_bytes() == one(f"*-{NATIVE}", library).read_bytes()
             assert "Inst weft" not in h.must("apt-get --simulate upgrade")
-            assert h.path(PIN).exists() == (library == "openssl")
+            assert h.path(PIN).exists() == ("openssl" in (library, DEFAULT_TLS))
         h.must("apt-get -y purge weft")
         assert not h.path(PIN).exists()
 

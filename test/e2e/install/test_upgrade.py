@@ -8,12 +8,11 @@ from fixtures.documents import STRICT
 from fixtures.hand_over import Everybody, populate, replace
 from fixtures.upgrades import Loaded, route, set_keys, succeed
 from machine import Site, package
-from mesh import APP, ROOT, Mesh, binary, wait_until
-from releases import LAST, LAST_VERSION, VERSION, old_package, program_of
+from mesh import APP, Mesh, binary, wait_until
+from releases import BUILDS, LAST, LAST_VERSION, VERSION, old_package, program_of
 from servers import Servers
 
 long = pytest.mark.takes_long
-WITH_OPENSSL = str(ROOT / "build/release-openssl/weft")
 
 
 @pytest.mark.parametrize(
@@ -21,7 +20,7 @@ WITH_OPENSSL = str(ROOT / "build/release-openssl/weft")
     [
         pytest.param("control web edge shop", None, id="server first"),
         pytest.param("shop edge web control", None, id="agents first"),
-        pytest.param("web control shop edge", WITH_OPENSSL, id="to OpenSSL", marks=long),
+        pytest.param("web control shop edge", str(BUILDS["OpenSSL"]), id="to OpenSSL", marks=long),
     ],
 )
 def test_a_mesh_with_one_server_is_upgraded(order, program, monkeypatch):

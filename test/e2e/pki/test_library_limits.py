@@ -13,9 +13,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from fixtures.hand_over import replace
-from mesh import ROOT, Mesh, wait_until
+from mesh import Mesh, wait_until
+from releases import BUILDS
 
-BUILDS = {"mbedTLS": ROOT / "build/release/weft", "OpenSSL": ROOT / "build/release-openssl/weft"}
 OTHER = {"mbedTLS": "OpenSSL", "OpenSSL": "mbedTLS"}
 ODD = b"\x0c\x04odd!"  # a UTF8String in a name, which a case replaces by as many bytes
 # The library that cannot use it, the error, and how the issuer differs.

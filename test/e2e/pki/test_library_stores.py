@@ -6,9 +6,7 @@ import subprocess
 import pytest
 from cluster import must
 from faults import Key, Lone, join_request
-from mesh import ROOT
-
-BUILDS = {"mbedTLS": ROOT / "build/release/weft", "OpenSSL": ROOT / "build/release-openssl/weft"}
+from releases import BUILDS
 
 
 def issuer_and_keys(s):

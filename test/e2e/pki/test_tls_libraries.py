@@ -9,8 +9,8 @@ import pytest
 from fixtures.certificates import authority, leaf
 from fixtures.hand_over import Everybody, populate, replace
 from mesh import APP, PORT, ROOT, Capture, Mesh, wait_until
+from releases import BUILDS
 
-BUILDS = {"mbedTLS": ROOT / "build/release/weft", "OpenSSL": ROOT / "build/release-openssl/weft"}
 HYBRID = "X25519MLKEM768"
 HYBRID_SHARE = bytes.fromhex("0033 0464 11ec 0460")  # the key_share of a ServerHello
 SITE = """apiVersion: networking.istio.io/v1

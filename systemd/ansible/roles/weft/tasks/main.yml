@@ -1,8 +1,8 @@
 - name: Install the package
   ansible.builtin.package:
     name: "{{ weft_package }}"
-    # Within one release, the package with OpenSSL sorts before the default.
-    allow_downgrade: "{{ true if '+openssl' in weft_package else omit }}"
+    # Within one release, the package with the other TLS library sorts before the default.
+    allow_downgrade: "{{ true if '+openssl' in weft_package or '+mbedtls' in weft_package else omit }}"
   when: not weft_binary and not weft_package_is_file | bool
 
 - name: Install the package from a file

@@ -22,7 +22,7 @@
     - name: Install the .deb
       ansible.builtin.apt:
         deb: "{{ weft_package_path }}"
-        allow_downgrade: "{{ '+openssl' in weft_package }}"
+        allow_downgrade: "{{ '+openssl' in weft_package or '+mbedtls' in weft_package }}"
       when: weft_package.endswith('.deb')
       register: weft_deb
 
@@ -34,5 +34,5 @@
     - name: Install the .rpm
       ansible.builtin.dnf:
         name: "{{ weft_package_path }}"
-        allow_downgrade: "{{ '+openssl' in weft_package }}"
+        allow_downgrade: "{{ '+openssl' in weft_package or '+mbedtls' in weft_package }}"
       when: weft_package.endswith('.rpm')
