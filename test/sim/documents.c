@@ -80,6 +80,8 @@ static void submit(bool is_wanted, const char *documents, const char *flags)
 
     mesh_write(CONTROL, "change.yaml", documents);
     r = mesh_run(CONTROL, text("weft %s -f change.yaml%s", is_wanted ? "apply" : "delete", flags));
+    if (r.exit_code && strstr(r.output, "WEFT1401")) /* a stream is older than the registration */
+        r = mesh_run(CONTROL, text("weft apply -f change.yaml%s --force", flags));
     if (r.exit_code && !(model.is_behind && strstr(r.output, "reaches no host yet")))
         report_finding("command-fails", "%s", r.output);
 }
