@@ -2,9 +2,11 @@
 they found it (the fixture `clean` deletes every document afterwards).
 """
 
+import collections
 import contextlib
 import os
 import pathlib
+import re
 import shutil
 import sys
 import tempfile
@@ -12,6 +14,7 @@ import tempfile
 import pytest
 
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("harness", "apps", "mocks")]
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 pytest.register_assert_rewrite("fixtures")
 # Each file has a process of its own, which would otherwise compile the harness and rewrite its assertions again.
 sys.pycache_prefix, sys.dont_write_bytecode = str(pathlib.Path(__file__).resolve().parents[2] / "build/pycache"), False
@@ -21,6 +24,7 @@ import idle_time  # noqa: E402
 import openapi  # noqa: E402
 import plain_app  # noqa: E402
 import refusals  # noqa: E402
+import sweeps  # noqa: E402
 from failures import Failures  # noqa: E402
 from mesh import APP, BACKENDS, ON_ENVOY, Mesh, adapters, binary, lacks_modules  # noqa: E402
 
@@ -31,8 +35,13 @@ DIRECT = ["localhost,127.0.0.1,::1,.test", os.environ.get("no_proxy"), os.enviro
 os.environ["no_proxy"] = os.environ["NO_PROXY"] = ",".join(filter(None, DIRECT))
 
 
+def pytest_addoption(parser):
+    parser.addoption("--sweep", action="append", default=[], help="FILE:PARAMETER=COUNT, as in test/run/groups.toml")
+
+
 def pytest_configure(config):
     config.addinivalue_line("markers", "takes_long: runs only with CHECK_LONG in the environment")
+    config.addinivalue_line("markers", "also_long: a case of CI that CHECK_LONG enlarges, or on which long cases build")
     config.addinivalue_line("markers", "with_envoy: of its file, only such tests run with WEFT_PROXY=envoy")
     config.addinivalue_line("markers", "needs_module(name): does not run with the build of make MODULES=none")
     config.pluginmanager.register(Failures(config))
@@ -41,9 +50,23 @@ def pytest_configure(config):
         config.pluginmanager.import_plugin("as_envoy")
 
 
+def outside_sweeps(config, items):
+    """The long cases that the seed has not chosen."""
+    counts, cases = collections.defaultdict(dict), collections.defaultdict(dict)
+    for file, name, count in (re.split("[:=]", word) for word in config.getoption("sweep")):
+        counts[f"test_{file}"][name] = int(count)
+    for item in items:
+        if hasattr(item, "callspec") and (item.get_closest_marker("takes_long") or item.get_closest_marker("also_long")):
+            cases[item.module.__name__][item] = item.originalname, item.callspec.params
+    try:
+        return {item for file in counts for item in sweeps.left_out(cases[file], counts[file], file)}
+    except ValueError as e:
+        raise pytest.UsageError(f"--sweep: {e}") from e
+
+
 def pytest_collection_modifyitems(config, items):
     """Leave out what does not apply. It is not skipped, because a group fails if it skips a test."""
-    out = [] if IS_LONG else [i for i in items if i.get_closest_marker("takes_long")]
+    out = list(outside_sweeps(config, items)) if IS_LONG else [i for i in items if i.get_closest_marker("takes_long")]
     if lacks_modules():
         out += [i for i in items if i.get_closest_marker("needs_module") and i not in out]
     config.hook.pytest_deselected(items=out)

@@ -1,9 +1,11 @@
-# make fuzz         run each fuzzer for FUZZ_SECONDS (20), and print its coverage; T="http2 dns" or T=network selects
+# make fuzz         run each fuzzer for FUZZ_SECONDS (20), and print its coverage; T="http2 dns" or T=network selects,
+#                   and SOME=N takes N by SWEEP_SEED
 # make fuzz-keep    merge the inputs that make fuzz has found into test/corpus; it takes T too
 
 FUZZ_SECONDS ?= 20
 FUZZ_NAMES    = $(patsubst network,$(shell grep -v '^\#' test/fuzz/network.txt),$(T))
-FUZZ_CHOSEN   = $(if $(T),$(foreach n,$(FUZZ_NAMES),$(or $(filter %/fuzz_$n,$(FUZZ)),$(error T=$n: there is no such fuzzer))),$(FUZZ))
+FUZZ_SOME     = $(if $(SOME),$(shell test/sweeps.py $(SOME) $(FUZZ)),$(FUZZ))
+FUZZ_CHOSEN   = $(if $(T),$(foreach n,$(FUZZ_NAMES),$(or $(filter %/fuzz_$n,$(FUZZ)),$(error T=$n: there is no such fuzzer))),$(FUZZ_SOME))
 FUZZ_PROGRAMS = $(FUZZ_CHOSEN:build/$(MODE)%=build/fuzz%)
 
 fuzz-programs:

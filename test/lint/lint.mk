@@ -1,5 +1,5 @@
 # make lint         clang-tidy, clang-format, flake8, mypy, eslint, tsc; F="FILE ..." selects files, and NEW=1
-#                   limits clang's checks to those that have changed since the last release
+#                   limits clang's checks to those that have changed since the last release, SOME=N to N by SWEEP_SEED
 # make format       format the files that make lint checks; F="FILE ..." selects files
 # make layers       check includes against test/lint/layers.txt; V=1 prints the graph
 # make reference    write docs/reference and the maps of the tree from the tables in the sources
@@ -29,7 +29,7 @@ endif
 
 # The compiler reports unused parameters, in the folders that do not allow them.
 lint: $(TIDY)
-	$(Q)/usr/bin/python3 -B test/lint/tidy.py build/lint $(TIDY:.o=.d) \
+	$(Q)/usr/bin/python3 -B test/lint/tidy.py build/lint $(if $(SOME),$$(test/sweeps.py $(SOME) $(TIDY:.o=.d)),$(TIDY:.o=.d)) \
 	    -- $(filter-out -MMD -MP $(PROBED),$(CFLAGS_ALL)) -Wno-unused-parameter \
 	    -DWEFT_COMMIT='"commit"' -DCONSOLE_FILES='"file"'
 	$(Q)test/lint/style.sh $(F)

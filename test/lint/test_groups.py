@@ -16,6 +16,7 @@ import groups  # noqa: E402
 import inputs  # noqa: E402
 import plan  # noqa: E402
 import scheduler  # noqa: E402
+import sweeps  # noqa: E402
 
 TABLE = plan.parse(plan.TABLE.read_text())
 # Where tests may be, and the steps that together run all of them.
@@ -54,7 +55,9 @@ def test_every_file_of_ci_runs_under_a_sanitizer_or_has_a_reason():
 
 def test_only_check_long_selects_cases():
     """Any other variable would hide a case from all groups."""
-    pattern = re.compile(r"takes_long\(|skipif\(.*environ|^\s*if .*environ.*:\n+\s*(@pytest|def test_)", re.M)
+    pattern = re.compile(
+        r"takes_long\(|skipif\(.*environ|[\"']CHECK_LONG|^\s*if .*(environ|IS_LONG).*:\n+\s*(@pytest|def test_)", re.M
+    )
     assert [path.name for path in (ROOT / "test/e2e").rglob("test_*.py") if pattern.search(path.read_text())] == []
 
 
@@ -185,7 +188,8 @@ def tree(table_of, tmp_path, monkeypatch):
 def test_a_change_repeats_the_jobs_that_it_concerns(tree, changed, again):
     """a and b are end-to-end files, l is lint, and u the unit tests."""
     unit = 'f() { [ -n "$1" ] || printf u >>ran; }; f'
-    table = plan.Table({"x": plan.Group("x", "", files="a b", programs=(unit,), lint=("printf l >>ran",))}, [], {})
+    group = plan.Group("x", "", files="a b", programs=(unit,), background=("printf l >>ran",))
+    table = plan.Table({"x": group}, [], {})
     assert tree(table) == (0, "ablu")
     with open(changed, "a") as file:
         file.write("\n")
@@ -357,3 +361,97 @@ def test_make_test_is_make_check_and_make_help_names_the_targets():
 def test_each_group_is_a_target_of_make():
     done = subprocess.run(["make", "-n", *TABLE.groups], cwd=ROOT, capture_output=True, text=True)
     assert re.findall(r"^test/run/groups.py (\S+)$", done.stdout, re.M) == list(TABLE.groups), done.stderr
+
+
+def arguments_of(job):
+    words = shlex.split(job.command)
+    return words[words.index(job.source) + 1 :]
+
+
+def test_a_long_job_repeats_the_cases_of_ci_only_with_another_build_or_peer():
+    table = plan.parse(
+        '[ci]\nabout = ""\nfiles = "a"\n[asan]\nabout = ""\nlong = true\nasan = true\nfiles_of = ["ci"]\n'
+        '[long]\nabout = ""\nlong = true\nfiles = "a b"\non_trixie = "a"\n[sweeps]\na = "x=1"\n'
+    )
+    assert {job.name: arguments_of(job) for job in plan.Plan(table, table.groups.values()).tests} == {
+        "a": [],
+        "a:asan": [],
+        "a:long": [*plan.ONLY_LONG, "--sweep=a:x=1"],
+        "b:long": [],
+        "a:trixie:long": ["--sweep=a:x=1"],
+    }
+
+
+def test_a_file_that_check_long_changes_marks_the_cases_that_its_long_job_runs():
+    texts = {path.name: path.read_text() for path in (ROOT / "test/e2e").rglob("test_*.py")}
+    assert [name for name, text in texts.items() if "IS_LONG" in text and "mark.also_long" not in text] == []
+
+
+def test_the_seed_chooses_only_among_the_repeats_of_long_groups():
+    def names(seed, groups=TABLE.groups.values()):
+        return {job.name for job in plan.Plan(TABLE, groups, seed).tests}
+
+    short = [group for group in TABLE.groups.values() if not group.long]
+    own = {f"{part}:long" for file in TABLE.owned(True) for part in (file, *TABLE.parts_of(file))}
+    assert names("1") == names("1") != names("2") and names("1") < names("all")
+    assert names("1") >= names("all", short) | (own & names("all"))
+    taken = {job.source for job in groups.plan_of(TABLE, ["check-long-asan-host"], "1").tests}
+    assert len(taken) == TABLE.groups["check-long-asan-host"].repeats
+    assert len(groups.plan_of(TABLE, ["*:asan"], "1").tests) == len(groups.plan_of(TABLE, ["*:asan"]).tests)
+
+
+def test_each_test_of_a_sweep_keeps_its_count_of_values_and_each_case_has_its_turn(monkeypatch):
+    rows = [("wide", {"x": x, "y": y}) for x in "abc" for y in range(4)] + [("alike", {"x": x}) for x in "cba"]
+    rows += [("narrow", {"x": "c"}), ("other", {"z": 1}), ("other", {"z": 2})]
+
+    def kept(seed):
+        monkeypatch.setenv("SWEEP_SEED", seed)
+        out = sweeps.left_out(dict(enumerate(rows)), {"x": 1, "y": 2}, "file")
+        return [row for number, row in enumerate(rows) if number not in out]
+
+    runs = [kept(str(seed)) for seed in range(40)]
+    for run in runs:
+        assert [test for test, _ in run] == ["wide", "wide", "alike", "narrow", "other", "other"]
+        assert run[0][1]["x"] == run[1][1]["x"] == run[2][1]["x"]
+    assert all(any(row in run for run in runs) for row in rows)
+    assert kept("0") == runs[0] and kept("all") == kept("") == rows
+    with pytest.raises(ValueError, match="file has no long case with the parameter w"):
+        sweeps.left_out(dict(enumerate(rows)), {"w": 1}, "file")
+
+
+def test_a_proof_keeps_its_seed_until_it_has_passed(tree, table_of, tmp_path, monkeypatch, capsys):
+    monkeypatch.delenv("SWEEP_SEED", raising=False)
+    monkeypatch.setattr(groups, "run_exclusively", groups.run)
+    table = table_of(a="echo $SWEEP_SEED >>seeds; test -e mended")
+
+    def prove():
+        return groups.prove(table, list(table.groups.values()), "proof")
+
+    assert [prove(), prove()] == [1, 1]
+    (tmp_path / "mended").touch()
+    assert [prove(), prove()] == [0, 0]  # the second has a new seed, but nothing to run
+    (tmp_path / "mesh/a.c").write_text("new")
+    assert prove() == 0
+    monkeypatch.setenv("SWEEP_SEED", "all")
+    assert prove() == 0
+    *first, second, given = (tmp_path / "seeds").read_text().split()
+    assert first == first[:1] * 3 and second != first[0] and given == "all"
+    assert f"\nSWEEP_SEED={second}\n" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("long, share", [(False, scheduler.SHARE_MIN), (True, scheduler.SHARE_MIN_LONG)])
+def test_only_a_run_with_long_groups_admits_more_idle_jobs(table_of, monkeypatch, long, share):
+    shares = []
+    monkeypatch.setattr(scheduler.Queue, "run", lambda queue, jobs, _: shares.append(queue.share_of(jobs[0])))
+    run_all(plan.Table({"a": plan.Group("a", "", long, steps=("true",))}, [], {}))
+    assert shares[-1] == share
+
+
+def test_the_two_proofs_have_each_group_once(monkeypatch):
+    proved = []
+    monkeypatch.chdir(ROOT)
+    monkeypatch.setattr(groups, "prove", lambda _, chosen, __: proved.append([group.name for group in chosen]))
+    for action in ("--proof", "--emulated"):
+        monkeypatch.setattr(sys, "argv", ["groups.py", action])
+        groups.main()
+    assert sorted(proved[0] + proved[1]) == sorted(TABLE.groups) and "check-long-arm64" in proved[1]

@@ -15,7 +15,7 @@ from scheduler import Job, Kind, Queue, State  # noqa: E402
 RECORDED = {"idle": (100, 1), "busy": (10, 9), "parallel": (200, 800)}
 MEMBERS = {
     "build": {"kind": Kind.BUILD, "lock": "make"},
-    "lint": {"kind": Kind.LINT, "lock": "make"},
+    "lint": {"kind": Kind.BACKGROUND, "lock": "make"},
     "guest": {"cores": 1},
     "alone": {"cores": math.inf},
 }

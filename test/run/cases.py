@@ -29,7 +29,7 @@ def node_ids(command: str, variables: dict[str, str]) -> list[str]:
 
 def collect(arguments: list[str], long: bool) -> list[tuple[str, str]]:
     """The file and the name of each end-to-end case that these arguments of pytest select."""
-    found = node_ids(f"{plan.PYTEST} {shlex.join(arguments)}", {"CHECK_LONG": "1"} if long else {})
+    found = node_ids(f"{plan.PYTEST} {shlex.join(arguments)}", {"CHECK_LONG": "1", "SWEEP_SEED": ""} if long else {})
     return re.findall(r"^\S+/test_(\w+)\.py::(.*)", "\n".join(found), re.M)
 
 
@@ -55,7 +55,8 @@ def verify(table: Table) -> int:
     def names(file: str, arguments: list[str], long: bool) -> list[str]:
         return [name for _, name in collect([path_of(file), *arguments], long)]
 
-    short, every = set(collect(["test/e2e"], False)), set(collect(["test/e2e"], True))
+    swept = [argument for file in table.sweeps for argument in table.sweep_of(file)]  # pytest checks their names
+    short, every = set(collect(["test/e2e"], False)), set(collect(["test/e2e", *swept], True))
     flaws = find_strays(table, short, every)
     for long, cases in ((False, short), (True, every)):
         for file in sorted(set(table.parts) & set(table.owned(long))):

@@ -6,6 +6,9 @@ each job is kept in build/groups/GROUP/.
 
 The group check runs with any rights, and counts the tests that it leaves out for what probe.py finds lacking. The
 others need root with all its rights. With those rights and CI=true, a test that is left out fails its job.
+
+The long groups take some points of each sweep, by a seed that is printed. SWEEP_SEED gives the seed, and
+SWEEP_SEED=all takes all points. --proof, --long and --emulated keep their seed until all their jobs have passed.
 """
 
 import argparse
@@ -13,6 +16,7 @@ import dataclasses
 import fcntl
 import fnmatch
 import os
+import random
 import shutil
 import subprocess
 import sys
@@ -23,12 +27,13 @@ import durations
 import plan
 import report
 from inputs import Inputs
-from plan import ROOT, Plan, Table
+from plan import ROOT, Group, Plan, Table
 from records import Records
-from scheduler import Job, Queue, State, with_needs
+from scheduler import SHARE_MIN_LONG, Job, Queue, State, with_needs
 
 sys.path.append(str(ROOT / "test"))
 import probe  # noqa: E402
+import sweeps  # noqa: E402
 
 DURATIONS = ROOT / "test/run/durations.txt"
 RESULTS = ROOT / "build/groups"
@@ -36,8 +41,9 @@ RECORDS = ROOT / "build/proof"
 CI_JOB_SECONDS = 180
 ACTIONS = {
     "--ci": "run the groups that CI runs after check: all that are not long",
-    "--long": "run the jobs of the long groups that have not passed with their present inputs",
-    "--proof": "the same for all groups",
+    "--proof": "run the jobs that have not passed with their present inputs, except those of emulated machines",
+    "--long": "the same for the long groups alone",
+    "--emulated": "the same for the groups with emulated machines",
     "--list": "describe the groups",
     "--jobs": "list the jobs of each group",
     "--cases": "list every test case that CI runs; run make first",
@@ -46,17 +52,24 @@ ACTIONS = {
 }
 
 
-def plan_of(table: Table, names: list[str]) -> Plan:
+def draw_seed() -> str:
+    return os.environ.get(sweeps.VARIABLE) or str(random.randrange(1 << 32))
+
+
+def plan_of(table: Table, names: list[str], seed: str = sweeps.ALL) -> Plan:
+    """The seed chooses among the jobs of a group, but leaves out no job that is named."""
+
     def matches(job: Job, name: str) -> bool:
-        return name in (job.group, job.name) or fnmatch.fnmatchcase(job.name, name)
+        return (name == job.group and job.name in drawn) or name == job.name or fnmatch.fnmatchcase(job.name, name)
 
     every = Plan(table, table.groups.values()).tests
+    drawn = {job.name for job in Plan(table, table.groups.values(), seed).tests}
     for name in names:
         if not any(matches(job, name) for job in every):
             sys.exit(f"There is no group or job {name}; test/run/groups.py --jobs lists them.")
     wanted = {job.name: job.group for job in every if any(matches(job, name) for name in names)}
     chosen = Plan(table, [group for group in table.groups.values() if group.name in wanted.values()])
-    chosen.tests = [job for job in chosen.tests if job.name in wanted]
+    chosen.tests, chosen.seed = [job for job in chosen.tests if job.name in wanted], seed
     return chosen
 
 
@@ -75,6 +88,10 @@ def run(chosen: Plan, uses_records: bool = False) -> int:
     queue.run([chosen.packages], on_end)  # they are among the inputs
     if uses_records:
         records = Records(RECORDS, Inputs(queue.env), chosen.tests)
+    if any(chosen.table.groups[job.group].long for job in chosen.tests):
+        queue.share_min = SHARE_MIN_LONG
+        queue.env[sweeps.VARIABLE] = chosen.seed  # only now, because a pass with any drawn seed counts
+        print(f"{sweeps.VARIABLE}={chosen.seed}", flush=True)
     jobs = with_needs([chosen.packages, *(job for job in chosen.tests if job.state == State.NOT_RUN)])
     queue.run(jobs, on_end)
     builds = [job for job in jobs if job not in chosen.tests]
@@ -127,6 +144,20 @@ def run_exclusively(chosen: Plan, uses_records: bool) -> int:
         return run(chosen, uses_records)
 
 
+def prove(table: Table, groups: list[Group], action: str) -> int:
+    """A new seed could leave out the case that has failed, so the old one stays until all jobs have passed."""
+    if given := os.environ.get(sweeps.VARIABLE):
+        return run_exclusively(Plan(table, groups, given), True)
+    kept = RECORDS / f"{action}.seed"
+    if not kept.exists():
+        RECORDS.mkdir(parents=True, exist_ok=True)
+        kept.write_text(draw_seed())
+    code = run_exclusively(Plan(table, groups, kept.read_text()), True)
+    if code == 0:
+        kept.unlink()
+    return code
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     what = parser.add_mutually_exclusive_group(required=True)
@@ -139,11 +170,15 @@ def main() -> int:
     groups = list(table.groups.values())
     short = [group for group in groups if not group.long]
     if args.names:
-        return run_exclusively(plan_of(table, args.names), False)
+        return run_exclusively(plan_of(table, args.names, draw_seed()), False)
     if args.ci:
         return run_exclusively(Plan(table, [group for group in short if group.name != "check"]), False)
-    if args.long or args.proof:
-        return run_exclusively(Plan(table, [group for group in groups if group.long or args.proof]), True)
+    if args.proof:
+        return prove(table, [group for group in groups if not group.emulated], "proof")
+    if args.long:
+        return prove(table, [group for group in groups if group.long and not group.emulated], "long")
+    if args.emulated:
+        return prove(table, [group for group in groups if group.emulated], "emulated")
     if args.verify:
         return cases.verify(table)
     if args.record:

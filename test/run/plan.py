@@ -8,12 +8,16 @@ import os
 import pathlib
 import re
 import shlex
+import sys
 from collections.abc import Collection, Iterator
 from typing import Any
 
 from scheduler import Job, Kind
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.append(str(ROOT / "test"))
+import sweeps  # noqa: E402
+
 TABLE = ROOT / "test/run/groups.toml"
 PYTEST = "/usr/bin/python3 -m pytest -q -p no:cacheprovider --strict-markers"
 RUN_FILE = f"test/probe.py run {PYTEST} --tb=short -rsfE --durations=0 --durations-min=1"
@@ -21,6 +25,7 @@ INSTALL = "systemd/packages.sh install build demo"
 BUILD = "make all build/tester.wasm"
 BUILD_DIST = "flock build/deb.lock make docs && make dist"
 OLDEST_ENVOY = "1.36"
+ONLY_LONG = ["-m", "takes_long or also_long"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -30,11 +35,12 @@ class Group:
     name: str
     about: str
     long: bool = False
+    emulated: bool = False
     packages: str = ""
     builds: tuple[str, ...] = ()
     programs: tuple[str, ...] = ()
     steps: tuple[str, ...] = ()
-    lint: tuple[str, ...] = ()
+    background: tuple[str, ...] = ()
     c_only: bool = False
     files: str = ""
     cores: int = 0
@@ -49,6 +55,7 @@ class Group:
     on_oldest_envoy: str = ""
     on_trixie: str = ""
     on_docker_28: str = ""
+    repeats: int = 0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -56,11 +63,15 @@ class Table:
     groups: dict[str, Group]
     not_under_asan: list[str]
     parts: dict[str, list[str]]
+    sweeps: dict[str, str] = dataclasses.field(default_factory=dict)
 
     def files(self, group: Group) -> list[str]:
         """The end-to-end files that the group runs."""
+        return group.files.split() + self.taken_by(group)
+
+    def taken_by(self, group: Group) -> list[str]:
         taken = [file for name in group.files_of for file in self.groups[name].files.split()]
-        return group.files.split() + [file for file in taken if not (group.asan and file in self.not_under_asan)]
+        return [file for file in taken if not (group.asan and file in self.not_under_asan)]
 
     def owned(self, long: bool) -> list[str]:
         """The files that the long groups name, or those that the other groups name."""
@@ -73,6 +84,10 @@ class Table:
         choices = [f"({choice})" for choice in self.parts[file]]
         terms = [choices[n : n + 1] + [f"not {c}" for c in choices[:n]] for n in range(len(choices) + 1)]
         return {f"{file}/{number}": ["-k", " and ".join(term)] for number, term in enumerate(terms, 1)}
+
+    def sweep_of(self, file: str) -> list[str]:
+        """The arguments for pytest."""
+        return [f"--sweep={file}:{word}" for word in self.sweeps.get(file, "").split()]
 
 
 def read_sections(text: str) -> dict[str, Any]:
@@ -87,7 +102,8 @@ def read_sections(text: str) -> dict[str, Any]:
 def parse(text: str) -> Table:
     sections = read_sections(text)
     left_out, parts = " ".join(sections.pop("not-under-asan", {}).values()).split(), sections.pop("parts", {})
-    return Table({name: Group(name, **members) for name, members in sections.items()}, left_out, parts)
+    swept = sections.pop("sweeps", {})
+    return Table({name: Group(name, **members) for name, members in sections.items()}, left_out, parts, swept)
 
 
 @functools.cache
@@ -134,9 +150,9 @@ def lock_of(command: str, otherwise: str = "") -> str:
 class Plan:
     """The jobs of some groups. apt changes the files that guests boot from, so all jobs wait for the packages."""
 
-    def __init__(self, table: Table, groups: Collection[Group]) -> None:
+    def __init__(self, table: Table, groups: Collection[Group], seed: str = sweeps.ALL) -> None:
         packages = " ".join(group.packages or "package check test" + " dist long" * group.long for group in groups)
-        self.table = table
+        self.table, self.seed = table, seed
         install = " ".join([INSTALL, *sorted(set(packages.split()))])
         self.packages = Job("install packages", "builds", Kind.BUILD, install)
         self.builds = {BUILD: Job(BUILD, "builds", Kind.BUILD, BUILD, needs=[self.packages], lock="make")}
@@ -156,21 +172,35 @@ class Plan:
             yield job(command, command=command, needs=needs, lock="programs", is_c_only=True)
         for command in group.steps:
             yield job(command, command=command, needs=self.needs(*group.builds), lock=lock_of(command))
-        for command in group.lint:
-            yield job(command, command=command, needs=self.needs(), lock=lock_of(command), kind=Kind.LINT)
+        for command in group.background:
+            needs = self.needs(*group.builds)
+            yield job(command, command=command, needs=needs, lock=lock_of(command), kind=Kind.BACKGROUND)
+
+    def runs_of(self, group: Group) -> Iterator[tuple[str, str, dict[str, str]]]:
+        """Each file, with the name and the variables of the peer that takes the usual one's place."""
+        lists: list[tuple[list[str], str, dict[str, str]]] = [
+            (self.table.taken_by(group), "", {}),
+            (group.on_envoy.split(), ":envoy", {"WEFT_PROXY": "envoy"}),
+            (group.on_oldest_envoy.split(), f":{OLDEST_ENVOY}", {"ENVOY_VERSION": OLDEST_ENVOY}),
+            (group.on_trixie.split(), ":trixie", {"WEFT_RUNTIMES": "trixie"}),
+            (group.on_docker_28.split(), ":docker-28", {"WEFT_RUNTIMES": "docker-28"}),
+        ]
+        for file in group.files.split():
+            yield file, "", {}
+        for files, peer, variables in lists:
+            for file in sweeps.some(files, group.repeats or len(files), group.name + peer, self.seed):
+                yield file, peer, variables
 
     def files_of(self, group: Group) -> Iterator[Job]:
         suffix, variables, builds = variant_of(group)
         builds += [build for name in (group.name, *group.files_of) for build in self.table.groups[name].builds]
-        runs = [(file, "", variables) for file in self.table.files(group)]
-        runs += [(file, ":envoy", variables | {"WEFT_PROXY": "envoy"}) for file in group.on_envoy.split()]
-        oldest = variables | {"ENVOY_VERSION": OLDEST_ENVOY}
-        runs += [(file, f":{OLDEST_ENVOY}", oldest) for file in group.on_oldest_envoy.split()]
-        for name, files in (("trixie", group.on_trixie), ("docker-28", group.on_docker_28)):
-            runs += [(file, f":{name}", variables | {"WEFT_RUNTIMES": name}) for file in files.split()]
-        for file, proxy, own in runs:
-            cores = math.inf if file in group.alone.split() else group.cores
-            for part, choice in self.table.parts_of(file).items():
-                name, command = part + proxy + suffix, f"{RUN_FILE} {shlex.join([path_of(file), *choice])}"
+        for file, peer, own in self.runs_of(group):
+            parts = self.table.parts_of(file)
+            if suffix == ":long" and not peer and file in self.table.owned(False):
+                parts = {file: ONLY_LONG}  # CI runs the other cases in the same way
+            path, sweep = path_of(file), self.table.sweep_of(file) if suffix == ":long" else []
+            for part, choice in parts.items():
+                name, command = part + peer + suffix, f"{RUN_FILE} {shlex.join([path, *choice, *sweep])}"
+                cores = math.inf if {file, part} & set(group.alone.split()) else group.cores
                 # The variants of a file take turns, because some files keep their work below build.
-                yield Job(name, group.name, Kind.FILE, command, own, self.needs(*builds), part, cores, path_of(file))
+                yield Job(name, group.name, Kind.FILE, command, variables | own, self.needs(*builds), part, cores, path)

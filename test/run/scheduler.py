@@ -20,6 +20,7 @@ from durations import Durations
 
 CORES_MAX = 6  # more would be limited by memory, and by the kernel's lock of network devices
 SHARE_MIN = 1 / 3  # of a core; even a test that mostly waits has bursts
+SHARE_MIN_LONG = 1 / 6  # in a run with long groups, whose cases wait for minutes
 SHARE_UNKNOWN = 1 / 2  # of a file without a record
 HUNG_SECONDS = 3 * 3600
 CLEANUP_SECONDS = 60
@@ -33,7 +34,7 @@ class Kind(enum.IntEnum):
 
     BUILD = enum.auto()
     STEP = enum.auto()
-    LINT = enum.auto()
+    BACKGROUND = enum.auto()
     FILE = enum.auto()
 
 
@@ -65,7 +66,7 @@ class Job:
 
     @property
     def is_background(self) -> bool:
-        return self.kind in (Kind.BUILD, Kind.LINT)
+        return self.kind in (Kind.BUILD, Kind.BACKGROUND)
 
     def log_in(self, folder: pathlib.Path) -> pathlib.Path:
         return folder / self.group / (re.sub(r"\W+", "-", self.name).strip("-")[:150] + ".log")
@@ -131,6 +132,7 @@ class Queue:
     logs: pathlib.Path
     judge: Callable[[Job, int], str]  # why a job with this exit code has failed, or the empty string
     cores: float = min(len(os.sched_getaffinity(0)), CORES_MAX)
+    share_min: float = SHARE_MIN
     is_interrupted: bool = False
 
     def share_of(self, job: Job) -> float:
@@ -141,10 +143,10 @@ class Queue:
         if job.cores:
             return min(job.cores, self.cores)
         if job.is_background:
-            return SHARE_MIN
+            return self.share_min
         unknown = SHARE_UNKNOWN if job.kind == Kind.FILE else self.cores
         seconds, cpu_seconds = self.durations.get(job.name, (1, unknown))
-        return max(SHARE_MIN, min(cpu_seconds / max(seconds, 1), self.cores / 2))
+        return max(self.share_min, min(cpu_seconds / max(seconds, 1), self.cores / 2))
 
     def in_order(self, jobs: list[Job]) -> list[Job]:
         """The most needed builds and the longest tests come first. A test without a record may be long."""

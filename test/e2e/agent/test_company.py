@@ -3,9 +3,9 @@
 No forbidden call arrives, and no allowed call fails without an excuse. A change is in force when its command returns.
 No command fails, and no daemon ends by itself. At the end, status is OK, and no proxy's state depends on its history.
 
-WEFT_SEED repeats the order of operations and of faults, but not their timing. COMPANY_MINUTES (12) is the time for
-operations, and COMPANY_CALL_RATE multiplies the about 80 calls a second. With agents alone, COMPANY_SERVERS is 3 on
-etcd or 1 on SQLite. With a third of the hosts on Envoy, the test runs once with each.
+WEFT_SEED repeats the order of operations and of faults, but not their timing. COMPANY_MINUTES (12, or 3 with a
+SWEEP_SEED) is the time for operations, and COMPANY_CALL_RATE multiplies the about 80 calls a second. With agents alone,
+COMPANY_SERVERS is 3 on etcd or 1 on SQLite. With a third of the hosts on Envoy, the test runs once with each.
 The evidence of a failure has the output of weft's commands in commands.txt.
 """
 
@@ -13,6 +13,7 @@ import os
 import random
 
 import pytest
+import sweeps
 from company.envoys import SiteWithEnvoys
 from company.hosts import Company
 from company.probes import call
@@ -21,7 +22,7 @@ from company.verdict import Excuse, Result, Scope, Verdict
 
 pytestmark = pytest.mark.takes_long
 SEED = int(os.environ.get("WEFT_SEED", random.SystemRandom().randrange(1 << 32)))
-MINUTES = float(os.environ.get("COMPANY_MINUTES", 12))
+MINUTES = float(os.environ.get("COMPANY_MINUTES", sweeps.size(3, 12)))
 SERVERS = int(os.environ.get("COMPANY_SERVERS", 3))
 CALL_RATE = float(os.environ.get("COMPANY_CALL_RATE", 1))
 

@@ -221,6 +221,7 @@ def apply_the_largest(m, lists, is_thorough):
     return lengths
 
 
+@pytest.mark.also_long
 @pytest.mark.parametrize("found", SCHEMAS.lists, ids=str)
 def test_a_list(m, found):
     before = m.revision()
@@ -233,6 +234,7 @@ def test_a_list(m, found):
         assert lengths[found] >= longest(found) // 4, "the bound is far above what other limits allow"
 
 
+@pytest.mark.also_long
 @pytest.mark.parametrize("lists", GROUPS, ids=lambda lists: "+".join(map(str, lists)))
 def test_lists_together(m, lists):
     lengths = apply_the_largest(m, lists, is_thorough=True)

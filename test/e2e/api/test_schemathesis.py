@@ -7,10 +7,13 @@ import re
 import api_tools
 import openapi
 import pytest
+import sweeps
 from mesh import APP, Mesh
 from relays import relay
 
 pytestmark = pytest.mark.takes_long
+EXAMPLES = os.environ.get("API_EXAMPLES", sweeps.size(10, 100))
+SEED = os.environ.get("WEFT_SEED", sweeps.size(sweeps.seed(), 1))
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 # These make a daemon connect to an address from the request, or stop it, or they never end.
 LEFT_OUT = ("/v1/storage/move", "/v1/servers/join", "/tunnel", "/stop", "/v1/watch")
@@ -34,8 +37,8 @@ def test_generated_requests_get_described_responses(api, record_property):
         address = relay(tester, 8000, [m.control.socket if api == "server" else web.agent_socket])
         (tester.dir / "schemathesis.toml").write_text(SETTINGS)
         argv = ["run", openapi.REFERENCE / f"openapi-{api}.json", f"--url=http://{address}", f"--checks={CHECKS}"]
-        argv += ["--phases=examples,coverage,fuzzing", f"--max-examples={os.environ.get('API_EXAMPLES', 100)}"]
-        argv += [f"--seed={os.environ.get('WEFT_SEED', 1)}", "--suppress-health-check=all", "--request-timeout=60"]
+        argv += ["--phases=examples,coverage,fuzzing", f"--max-examples={EXAMPLES}"]
+        argv += [f"--seed={SEED}", "--suppress-health-check=all", "--request-timeout=60"]
         argv += [f"--exclude-path={path}" for path in LEFT_OUT]
         done = tester.run(
             *api_tools.schemathesis(), *argv, env={"SCHEMATHESIS_HOOKS": "schemathesis_hooks"}, seconds=3600

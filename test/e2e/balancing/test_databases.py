@@ -1,5 +1,6 @@
 """The recipes of the guide Databases with Patroni and with Redis Sentinel, and failovers of each under writes: ten
-with a server, and five in which the only server loses power with the primary.
+with a server, and five in which the only server loses power with the primary. With a SWEEP_SEED, they are three and
+two.
 
 The control is HAProxy in front of the same nodes, with a writer of its own. A further writer on each node shows when
 that node was promoted. pytest -s prints each failover.
@@ -13,18 +14,20 @@ import subprocess
 import time
 
 import pytest
+import sweeps
 from databases import START_SECONDS, Patroni, Sentinel, cut_off, reconnect, without_server
 from fixtures.guides import GUIDES, matches, steps
 from fixtures.role_nodes import wait_claim
 from mesh import APPS, PYTHON, Failed, Mesh, binary, wait_until
 
 pytestmark = pytest.mark.takes_long
-FAILOVERS = list(itertools.islice(itertools.cycle(["power loss", "switchover", "crash"]), 10))
+FAILOVERS = list(itertools.islice(itertools.cycle(["power loss", "switchover", "crash"]), sweeps.size(3, 10)))
 RESUME_SECONDS = 2
 # Either side may check just after the promotion or just before it. This is the interval of the guide's check with its
 # jitter, the 50 ms for which a server collects changes, and the pause of a writer.
 CHANCE_SECONDS = 0.4
-POWER_LOSSES = 5
+MEDIAN_OF = 10  # failovers; with fewer, chance decides which median is lower
+POWER_LOSSES = sweeps.size(2, 5)
 AWAY_SECONDS = 5  # that the server stays away after HAProxy has found the successor
 LATE_SECONDS = 4  # by which the successor's agent is made to reach the returning server after the others
 RESTART_AS_EMPTY_PRIMARY = """sed -i /^replicaof/d redis.conf; rm -f dump.rdb; redis-cli debug crash-and-recover
@@ -125,7 +128,7 @@ def start_control(mesh, database):
 
 
 @pytest.mark.parametrize("kind", [Sentinel, Patroni])
-def test_writes_follow_ten_failovers(kind, record_property):
+def test_writes_follow_failovers(kind, record_property):
     with Mesh() as m:
         m.server()
         app, database = m.host("app").join(), kind(m)
@@ -144,7 +147,8 @@ def test_writes_follow_ten_failovers(kind, record_property):
         record_property("figure", f"weft: {summarize(meshed)}; HAProxy: {summarize(control)}; weft later in {later}")
         assert [refused for _, refused, _ in meshed] == [0] * len(FAILOVERS)
         assert all(ours[0] <= min(RESUME_SECONDS, theirs[0] + CHANCE_SECONDS) for ours, theirs in zip(meshed, control))
-        assert statistics.median(row[0] for row in meshed) <= statistics.median(row[0] for row in control)
+        if len(FAILOVERS) >= MEDIAN_OF:
+            assert statistics.median(row[0] for row in meshed) <= statistics.median(row[0] for row in control)
 
 
 def start_redis(mesh):

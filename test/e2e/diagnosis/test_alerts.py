@@ -120,6 +120,7 @@ class Incident:
 STORE = {"destination_service": "store.default.svc.cluster.local"}
 FAILS = "store.default fails"
 STEADY_S = 27 * 60
+LONG = pytest.mark.takes_long
 # fmt: off
 TABLE = [
     Incident(bad_release, FAILS, "WeftServiceFails", STORE, 2, "instance store was restarted", is_short=True),
@@ -138,7 +139,7 @@ TABLE = [
 # fmt: on
 each_incident = pytest.mark.parametrize(
     "incident",
-    [pytest.param(i, id=i.story.__name__, marks=() if i.is_short else pytest.mark.takes_long) for i in TABLE],
+    [pytest.param(i, id=i.story.__name__, marks=pytest.mark.also_long if i.is_short else LONG) for i in TABLE],
 )
 
 

@@ -18,6 +18,7 @@ from fixtures.prometheus import Prometheus
 from mesh import PYTHON, Mesh, wait_until
 from npm import browser_modules  # noqa: F401
 
+pytestmark = pytest.mark.also_long
 WEBS = ("web1", "web2", "web3")
 PATIENCE = 120
 

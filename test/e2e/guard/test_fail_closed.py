@@ -7,7 +7,7 @@ call. One mesh for each back end and protocol goes through the states, and all c
 
 Docker is the real program. A boot is simulated by `weft agent guard`.
 
-A sample of the states runs by default, chosen by CLOSED_SEED. With CHECK_LONG, all of them run.
+A sample of the states runs by default, chosen by CLOSED_SEED. The others are long cases.
 """
 
 import collections

@@ -102,6 +102,7 @@ class Town(Site):
         self[name].join()
 
 
+@pytest.mark.also_long
 @pytest.mark.parametrize("which", ["all" if IS_LONG else "few"])
 def test_programs_join_without_a_failed_call(which):
     with Town(which) as town:

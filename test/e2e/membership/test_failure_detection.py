@@ -4,9 +4,10 @@ import json
 
 import pytest
 
-from conftest import APP, IS_LONG
+from conftest import APP
 from mesh import Mesh, ip, wait_until
 
+pytestmark = [pytest.mark.sequential, pytest.mark.also_long]
 ZONE = "eu-west/a"
 
 
@@ -61,43 +62,44 @@ def test_a_zone_gets_gossip_by_command(mesh):
     assert mesh["client"].metric("weft_gossip_refused_total") == refused
 
 
-if IS_LONG:
+@pytest.mark.takes_long
+def test_keys_and_agents_change_while_all_watch_each_other(mesh):
+    wait_until("the new key is in use", lambda: "being" not in mesh.control.weft("gossip", "list").stdout, 120)
+    old = json.loads((mesh["client"].state / "agent/gossip.json").read_text())["keys"]
+    mesh["client"].start_agent("--replace")
+    mesh["web-a"].agent.stop()
+    mesh["web-a"].start_agent()
+    for h in mesh.agents():
+        wait_until(f"{h.name} sees all", lambda h=h: (gossip(h) or {}).get("alive") == 4)
+    refused = {h.name: h.metric("weft_gossip_refused_total") for h in mesh.agents()}
+    assert mesh.control.weft("gossip", "rotate", ZONE).returncode == 0
+    wait_until("the next key is in use", lambda: "being" not in mesh.control.weft("gossip", "list").stdout, 120)
+    new = json.loads((mesh["client"].state / "agent/gossip.json").read_text())["keys"]
+    assert len(old) == len(new) == 1 and old != new
+    for h in mesh.agents():
+        wait_until(f"{h.name} sees all", lambda h=h: gossip(h)["alive"] == 4)
+        assert "does not answer its neighbours" not in h.agent.text()
+        assert h.metric("weft_gossip_refused_total") == refused[h.name]
 
-    def test_keys_and_agents_change_while_all_watch_each_other(mesh):
-        wait_until("the new key is in use", lambda: "being" not in mesh.control.weft("gossip", "list").stdout, 120)
-        old = json.loads((mesh["client"].state / "agent/gossip.json").read_text())["keys"]
-        mesh["client"].start_agent("--replace")
-        mesh["web-a"].agent.stop()
-        mesh["web-a"].start_agent()
-        for h in mesh.agents():
-            wait_until(f"{h.name} sees all", lambda h=h: (gossip(h) or {}).get("alive") == 4)
-        refused = {h.name: h.metric("weft_gossip_refused_total") for h in mesh.agents()}
-        assert mesh.control.weft("gossip", "rotate", ZONE).returncode == 0
-        wait_until("the next key is in use", lambda: "being" not in mesh.control.weft("gossip", "list").stdout, 120)
-        new = json.loads((mesh["client"].state / "agent/gossip.json").read_text())["keys"]
-        assert len(old) == len(new) == 1 and old != new
-        for h in mesh.agents():
-            wait_until(f"{h.name} sees all", lambda h=h: gossip(h)["alive"] == 4)
-            assert "does not answer its neighbours" not in h.agent.text()
-            assert h.metric("weft_gossip_refused_total") == refused[h.name]
 
-    def test_a_firewall_between_neighbours_makes_no_host_unused(mesh):
-        client, shut = mesh["client"], mesh["web-c"]
-        rules = [
-            [chain, "-p", p, f"--{end}port", "7946", "-j", "DROP"]
-            for p in ("udp", "tcp")
-            for chain, end in (("INPUT", "d"), ("OUTPUT", "d"))
-        ]
-        for rule in rules:
-            assert shut.run("iptables", "-w", "-I", *rule).returncode == 0
-        wait_until(
-            "the server says what is wrong",
-            lambda: "let them reach its port 7946 by UDP and TCP host=web-c" in mesh.server_process.text(),
-        )
-        wait_until("it is used as before", lambda: not away(client) and not used_last(client))
-        for rule in rules:
-            assert shut.run("iptables", "-w", "-D", *rule).returncode == 0
-        wait_until("they find each other again", lambda: gossip(client)["alive"] == 4)
+@pytest.mark.takes_long
+def test_a_firewall_between_neighbours_makes_no_host_unused(mesh):
+    client, shut = mesh["client"], mesh["web-c"]
+    rules = [
+        [chain, "-p", p, f"--{end}port", "7946", "-j", "DROP"]
+        for p in ("udp", "tcp")
+        for chain, end in (("INPUT", "d"), ("OUTPUT", "d"))
+    ]
+    for rule in rules:
+        assert shut.run("iptables", "-w", "-I", *rule).returncode == 0
+    wait_until(
+        "the server says what is wrong",
+        lambda: "let them reach its port 7946 by UDP and TCP host=web-c" in mesh.server_process.text(),
+    )
+    wait_until("it is used as before", lambda: not away(client) and not used_last(client))
+    for rule in rules:
+        assert shut.run("iptables", "-w", "-D", *rule).returncode == 0
+    wait_until("they find each other again", lambda: gossip(client)["alive"] == 4)
 
 
 def unplug(host):

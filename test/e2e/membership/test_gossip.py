@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from conftest import IS_LONG
+import sweeps
 from mesh import PATIENCE, ROOT, ip
 
 MEMBER = ROOT / "build/release/test/gossip/member"
@@ -157,56 +157,62 @@ def test_serf_and_weft_watch_each_other():
             assert "[ERR]" not in logs.replace("[ERR] memberlist: Failed fallback", ""), logs
 
 
-if IS_LONG:
-    OURS, SERFS = [f"ours-{i}" for i in range(6)], [f"serf-{i}" for i in range(6)]
+OURS, SERFS = [f"ours-{i}" for i in range(6)], [f"serf-{i}" for i in range(6)]
 
-    @pytest.fixture
-    def twelve():
-        with Pool("twelve", KEY) as p:
-            for i in range(6):
-                p.start(SERFS[i], group=i // 3)
-                p.start(OURS[i], group=i // 3)
-            p.meet()
-            yield p
 
-    def test_a_death_is_found_in_seconds(twelve):
-        took = []
-        for name in ("serf-3", "ours-4", "serf-5"):
-            at = twelve.kill(name)
-            twelve.wait({name: "dead"}, [n for n in twelve.members if n != name])
-            took.append(
-                min(
-                    t
-                    for o in OURS
-                    if o != name
-                    for t, whom, state in twelve.events(o)
-                    if whom == name and state == "dead" and t > at
-                )
-                - at
+@pytest.fixture
+def twelve():
+    with Pool("twelve", KEY) as p:
+        for i in range(6):
+            p.start(SERFS[i], group=i // 3)
+            p.start(OURS[i], group=i // 3)
+        p.meet()
+        yield p
+
+
+@pytest.mark.takes_long
+def test_a_death_is_found_in_seconds(twelve):
+    took = []
+    for name in ("serf-3", "ours-4", "serf-5"):
+        at = twelve.kill(name)
+        twelve.wait({name: "dead"}, [n for n in twelve.members if n != name])
+        took.append(
+            min(
+                t
+                for o in OURS
+                if o != name
+                for t, whom, state in twelve.events(o)
+                if whom == name and state == "dead" and t > at
             )
-            twelve.start(name)
-            twelve.meet()
-        print("dead after", [f"{t:.1f} s" for t in took])
-        assert max(took) < 6, took
-
-    def test_nobody_dies_of_lost_packets(twelve):
-        twelve.drop(["-m", "statistic", "--mode", "random", "--probability", "0.1"])
-        since = time.time()
-        time.sleep(300)  # nothing is to happen
-        events = [(o, *e) for o in OURS for e in twelve.events(o) if e[0] > since]
-        print("suspicions:", sum(e[3] == "suspect" for e in events))
-        assert not [e for e in events if e[3] == "dead"]
-
-    def test_two_halves_find_each_other_again(twelve):
-        halves = [[*SERFS[:3], *OURS[:3]], [*SERFS[3:], *OURS[3:]]]
-        twelve.drop(
-            *(
-                ["-m", "owner", "--gid-owner", str(g), "-d", ",".join(map(twelve.address, other))]
-                for g, other in zip(Pool.GROUPS, halves[::-1])
-            )
+            - at
         )
-        for half, other in (halves, halves[::-1]):
-            twelve.wait({n: "dead" for n in other}, half)
-        time.sleep(60)  # by now they have forgotten each other
-        twelve.drop()
-        twelve.wait({n: "alive" for n in twelve.members}, list(twelve.members), 120)
+        twelve.start(name)
+        twelve.meet()
+    print("dead after", [f"{t:.1f} s" for t in took])
+    assert max(took) < 6, took
+
+
+@pytest.mark.takes_long
+def test_nobody_dies_of_lost_packets(twelve):
+    twelve.drop(["-m", "statistic", "--mode", "random", "--probability", "0.1"])
+    since = time.time()
+    time.sleep(sweeps.size(60, 300))  # nothing is to happen
+    events = [(o, *e) for o in OURS for e in twelve.events(o) if e[0] > since]
+    print("suspicions:", sum(e[3] == "suspect" for e in events))
+    assert not [e for e in events if e[3] == "dead"]
+
+
+@pytest.mark.takes_long
+def test_two_halves_find_each_other_again(twelve):
+    halves = [[*SERFS[:3], *OURS[:3]], [*SERFS[3:], *OURS[3:]]]
+    twelve.drop(
+        *(
+            ["-m", "owner", "--gid-owner", str(g), "-d", ",".join(map(twelve.address, other))]
+            for g, other in zip(Pool.GROUPS, halves[::-1])
+        )
+    )
+    for half, other in (halves, halves[::-1]):
+        twelve.wait({n: "dead" for n in other}, half)
+    time.sleep(60)  # by now they have forgotten each other
+    twelve.drop()
+    twelve.wait({n: "alive" for n in twelve.members}, list(twelve.members), 120)

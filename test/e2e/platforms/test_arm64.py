@@ -6,6 +6,7 @@ import subprocess
 
 import guest
 import pytest
+import sweeps
 from mesh import ROOT
 from releases import dist, dist_file, make
 
@@ -43,6 +44,8 @@ def test_the_unit_tests_pass_on_arm64(tmp_path):
     sources.remove("test/unit/pki/mbedtls/constant_time_test.c")  # it needs valgrind
     selected = os.environ.get("ARM64_UNITS", CAN_DEPEND_ON_THE_PROCESSOR)
     programs = [f"{work}/objects/{s[:-2]}" for s in sources if re.search(selected, s)]
+    if "ARM64_UNITS" not in os.environ:
+        programs = sweeps.some(programs, 25, "arm64")
     make(ROOT, "FOR=aarch64", *programs)
     cmocka = ROOT / work / "toolchain/debian/usr/lib/aarch64-linux-gnu/libcmocka.so.0"
     (tmp_path / cmocka.name).symlink_to(cmocka)

@@ -19,6 +19,7 @@ from unittest import mock
 import half_failures
 import pytest
 import releases
+import sweeps
 from cluster import Cluster
 from conftest import APP
 from etcd import Etcd, Relay
@@ -211,7 +212,8 @@ def test_a_history_with_a_server_and_an_agent_of_the_last_release_obeys_the_rule
 def test_a_history_of_every_outage_obeys_the_rules(mesh, part, version, record_property):
     """The seed decides which outage meets which version of etcd."""
     trial = Trial(mesh, version)
-    check(trial, trial.run(one_pass(random.Random(SEED))[part::2]), record_property)
+    rounds = sweeps.some(one_pass(random.Random(SEED))[part::2], 6, "outages")
+    check(trial, trial.run(rounds), record_property)
 
 
 @long
@@ -219,7 +221,7 @@ def test_a_history_of_every_outage_obeys_the_rules(mesh, part, version, record_p
 def test_with_one_machine_half_failed_changes_succeed(mesh, has_own_etcd, record_property):
     trial = Trial(mesh, has_own_etcd=has_own_etcd)
     failures = half_failures.WITH_OWN_ETCD if has_own_etcd else half_failures.WITH_OPERATORS_ETCD
-    found = trial.run([([name], 110 if name == LASTING else 0) for name in failures])
+    found = trial.run([([name], 110 if name == LASTING else 0) for name in sweeps.some(failures, 3, "half failures")])
     record_property("figure", ", ".join(f"{name}: {took:.1f} s" for name, took in trial.recoveries.items()))
     found += [(7, f"{name}: a change took {took:.1f} s") for name, took in trial.recoveries.items() if took > LIVENESS]
     check(trial, found, record_property)

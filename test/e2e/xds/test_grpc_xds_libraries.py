@@ -7,12 +7,13 @@ import subprocess
 
 import grpc_peers
 import pytest
+from conftest import IS_LONG
 from fixtures.documents import STRICT
 from grpc_peers import Client, Server
 from mesh import PATIENCE, Mesh, binary, wait_until
 
 USER = 52011
-CALLERS = ["java", "python", "go"] if os.environ.get("CHECK_LONG") else ["java", "python"]
+CALLERS = ["java", "python", "go"] if IS_LONG else ["java", "python"]
 
 
 def readable_program(library, folder):
@@ -57,6 +58,7 @@ def test_it_calls_with_its_own_certificate(m, caller):
     assert m["shop"].metric("istio_requests_total") == 0
 
 
+@pytest.mark.also_long
 def test_no_call_fails_while_the_root_is_replaced(m):
     call_with_each(m)
     rotation = m.control.start("rotate", binary(), "ca", "rotate", "--root", "--wait")
