@@ -52,8 +52,17 @@ def install(name, packages, release=None):
     return root
 
 
-def bootstrap(root, wanted, release):
+def remove(root):
+    """An interrupted mmdebstrap leaves its mounts, among them this machine's /dev/shm."""
+    listed = subprocess.check_output(["findmnt", "--list", "--noheadings", "--output=TARGET"], text=True)
+    for mount in reversed(listed.splitlines()):
+        if mount.startswith(f"{root.resolve()}/"):
+            subprocess.run(["umount", mount], check=True)
     shutil.rmtree(root, ignore_errors=True)
+
+
+def bootstrap(root, wanted, release):
+    remove(root)
     sources = [(mirrors()[0][0], release)] if release else mirrors()
     done = subprocess.run(
         [
