@@ -3,8 +3,10 @@
 # make check        install what it needs, and test every layer and the real binary, in ten minutes; also make test
 #                   These two use sudo only to install packages. test/probe.py says what can run without root
 # make groups       list the further groups of tests, such as make check-host (root); .ci/run runs all but the long ones
-# make release-proof  all groups, with fuzzers, mutants and make dist, for hours; it leaves out the jobs that have
+# make release-proof  all groups but those of emulated machines, in 100 minutes; it leaves out the jobs that have
 #                   passed with the same inputs (root). make check-long does the same for the long groups alone
+#                   SWEEP_SEED=N repeats a run's choice of long cases, and SWEEP_SEED=all takes all, for hours
+# make release-proof-emulated  the same for make dist and the emulated machines, in 100 minutes (root)
 # make deps         install what all groups of CI need (root)
 # make programs     after make deps, download all else that the groups of CI need; they then run without a network
 #
@@ -185,6 +187,10 @@ check-long: check-deps
 
 release-proof: check-deps
 	$(Q)test/run/groups.py --proof
+
+release-proof-emulated: check-deps
+	$(Q)test/run/groups.py --emulated
+.PHONY: release-proof-emulated
 
 groups:
 	$(Q)test/run/groups.py --list
