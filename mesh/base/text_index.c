@@ -176,17 +176,12 @@ static inline void skip_symbol(struct rest *r)
 
 static inline bool take(struct rest *r, char symbol)
 {
-    const size_t before = r->n;
-
     if (r->n > 0 && next_symbol(r) == symbol) {
         skip_symbol(r);
         return true;
     }
-    if (symbol == SYMBOL_SEGMENT) {
-        while (r->n > 0 && next_symbol(r) != '/')
-            skip_symbol(r);
-        return r->n < before;
-    }
+    while (symbol == SYMBOL_SEGMENT && r->n > 0 && next_symbol(r) != '/')
+        skip_symbol(r);
     r->is_reversed |= symbol == SYMBOL_REVERSE;
     return symbol == SYMBOL_END ? r->n == 0 : is_operator(symbol);
 }

@@ -20,7 +20,7 @@ struct text_key {
 };
 
 void text_key_add(struct text_key *k, struct str text);
-void text_key_add_segment(struct text_key *k); /* all up to the next slash, at least one byte */
+void text_key_add_segment(struct text_key *k); /* all up to the next slash, if anything */
 /* One of these may be the last call. */
 void text_key_add_end(struct text_key *k);
 void text_key_add_suffix(struct text_key *k, struct str suffix); /* any text, then the suffix */

@@ -1,5 +1,6 @@
 #include "mesh/snapshot/route_index.h"
 
+#include "mesh/expr/regex_key.h"
 #include "mesh/snapshot/snapshot.h"
 
 void route_index_build(struct vhost *v)
@@ -18,6 +19,8 @@ void route_index_build(struct vhost *v)
             text_key_add(&key, path->text);
         if (path->kind == MATCH_EXACT)
             text_key_add_end(&key);
+        if (path->kind == MATCH_REGEX && path->regex) /* otherwise every request fails at it */
+            key = regex_key(path->text);
         text_index_add(&b, &key, i);
         if (r->fault || r->action == ROUTE_DIRECT_RESPONSE)
             index.first_refusal = MIN(index.first_refusal, i);

@@ -2,7 +2,8 @@
  *
  * Flow:      snapshot_seal() makes it, and proxy/http/route.c tries the routes that it finds.
  * Ownership: the arena of the virtual host.
- * Limits:    a route whose path is a regular expression is found for every request.
+ * Limits:    a regular expression is filed by its literal text (mesh/expr/regex_key.h). Routes that
+ *            differ only in other conditions, such as headers, are tried one by one.
  */
 #pragma once
 

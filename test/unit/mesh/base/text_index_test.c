@@ -44,7 +44,7 @@ TEST(of_many_keys_only_the_one_that_fits_is_a_candidate)
     } rows[] = {
         {"/Old/", "$", "/old/77", "/old/77x"},
         {"/a/", "/", "/A/77/x", "/a/77"},
-        {"/t/+/thing-", "/+$", "/t/acme/thing-77/1", "/t/acme/thing-77/"},
+        {"/t/+/thing-", "/+$", "/t/acme/thing-77/1", "/t/acme/thing-77"},
         {"/t/*/thing-", "", "/t/a/b/thing-77", "/u/a/b/thing-77"},
         {"*.h", ".test", "a.H77.test", "h77.test"},
     };

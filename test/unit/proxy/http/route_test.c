@@ -67,15 +67,23 @@ static struct str draw_path(uint64_t *seed, struct arena *a, bool is_long)
     return path;
 }
 
+static struct str draw_regex(uint64_t *seed, struct arena *a, bool is_long)
+{
+    static const char *const parts[] = {"", ".*", "[^/]+", "/[ab]*", "(/a|/b)", "?", "|/b"};
+
+    return arena_printf(a, "%s%s%s", draw_path(seed, a, is_long).p, parts[draw(seed, COUNT(parts))],
+                        draw(seed, 2) ? draw_path(seed, a, false).p : "");
+}
+
 static void draw_route(uint64_t *seed, struct arena *a, bool is_long, struct route *r)
 {
     struct match_string *path = &r->match.path;
     const size_t kind = draw(seed, 40);
     struct err err;
 
-    path->kind = kind == 0 ? MATCH_ANY : kind < 4 ? MATCH_REGEX : kind < 12 ? MATCH_PREFIX : MATCH_EXACT;
-    path->text = draw_path(seed, a, is_long);
-    if (path->kind == MATCH_REGEX && draw(seed, 8) > 0) /* otherwise it gives MATCH_FAILED */
+    path->kind = kind == 0 ? MATCH_ANY : kind < 10 ? MATCH_REGEX : kind < 16 ? MATCH_PREFIX : MATCH_EXACT;
+    path->text = (path->kind == MATCH_REGEX ? draw_regex : draw_path)(seed, a, is_long);
+    if (path->kind == MATCH_REGEX && draw(seed, 24) > 0) /* otherwise it gives MATCH_FAILED */
         path->regex = regex_new(path->text, &err);
     r->match.path_nocase = draw(seed, 4) == 0;
     if (draw(seed, 2))
