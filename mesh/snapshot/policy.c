@@ -6,6 +6,8 @@
 #include "mesh/base/bounded.h"
 #include "mesh/base/map.h"
 
+#define SHORT_LIST_MAX 8u /* values; trying them all is as fast as an index */
+
 /* ---- patterns ---- */
 
 /* The position of the first `end` from `from` on, or else the length of the text. */
@@ -228,6 +230,7 @@ struct attribute_filing {
 };
 
 struct filing {
+    struct arena *arena; /* of the set */
     struct arena scratch;
     struct map attributes; /* number and name -> struct attribute_filing * */
     struct policy_entry *entries;
@@ -259,39 +262,73 @@ static void file_condition(struct filing *f, const struct condition *c, struct p
     }
 }
 
-static void file_group(struct filing *f, const struct clause_group *g, enum attribute key,
-                       struct policy_entry at)
+static const struct text_index *index_list(const struct condition *c, const struct pattern *list,
+                                           size_t count, struct arena *a)
 {
-    for (at.clause = 0; at.clause < g->count; at.clause++) {
-        const struct clause *clause = &g->clauses[at.clause];
-        const struct condition *c = find_condition(clause, key);
+    struct text_index_builder b = {0};
 
-        if (!c)
-            continue; /* is_indexed_by has found one */
-        at.condition = (uint32_t)(c - clause->conditions);
-        file_condition(f, c, at);
+    if (count <= SHORT_LIST_MAX || attribute_kind(c->attribute.id) == VALUE_ITEMS)
+        return NULL;
+    for (size_t i = 0; i < count; i++) {
+        const struct text_key key = key_of(&list[i]);
+
+        text_index_add(&b, &key, i);
     }
+    return text_index_build(&b, a);
+}
+
+/* `filed` is the condition under whose values the rule is found, or NULL. */
+static void file_clause(struct filing *f, struct clause *clause, const struct condition *filed,
+                        struct policy_entry at)
+{
+    for (at.condition = 0; at.condition < clause->count; at.condition++) {
+        struct condition *c = &clause->conditions[at.condition];
+
+        if (c == filed)
+            file_condition(f, c, at);
+        else
+            c->one_of_index = index_list(c, c->one_of, c->one_of_count, f->arena);
+        c->none_of_index = index_list(c, c->none_of, c->none_of_count, f->arena);
+    }
+}
+
+/* Returns NULL if the rule cannot be indexed. */
+static const struct clause_group *choose_group(const struct authorization_rule *r,
+                                               enum attribute *key)
+{
+    for (size_t k = 0; k < COUNT(keys); k++) {
+        for (size_t i = 0; i < r->group_count; i++) {
+            if (is_indexed_by(&r->groups[i], keys[k])) {
+                *key = keys[k];
+                return &r->groups[i];
+            }
+        }
+    }
+    return NULL;
 }
 
 static bool file_rule(struct filing *f, const struct authorization_rule *r, uint32_t rule)
 {
-    for (size_t k = 0; k < COUNT(keys); k++) {
-        for (uint32_t i = 0; i < r->group_count; i++) {
-            if (is_indexed_by(&r->groups[i], keys[k])) {
-                file_group(f, &r->groups[i], keys[k],
-                           (struct policy_entry){.rule = rule, .group = i});
-                return true;
-            }
+    enum attribute key = keys[0];
+    const struct clause_group *chosen = choose_group(r, &key);
+
+    for (struct policy_entry at = {.rule = rule}; at.group < r->group_count; at.group++) {
+        const struct clause_group *g = &r->groups[at.group];
+
+        for (at.clause = 0; at.clause < g->count; at.clause++) {
+            struct clause *c = &g->clauses[at.clause];
+
+            file_clause(f, c, g == chosen ? find_condition(c, key) : NULL, at);
         }
     }
-    return false;
+    return chosen != NULL;
 }
 
 void policy_set_index(struct policy_set *set, struct arena *a)
 {
     struct policy_index *x = &set->index;
     const struct map_entry *e;
-    struct filing f = {0};
+    struct filing f = {.arena = a};
 
     if (x->others)
         return;

@@ -3,7 +3,8 @@
  * A rule matches if each of its groups has a clause whose conditions all hold. A rule that needs
  * one of a few values of an attribute is indexed under these values. Only the rules under a
  * request's values, and those that cannot be indexed, are evaluated, so the cost does not grow with
- * the number of rules. The result is the first rule that matches, as without the index.
+ * the number of rules. The result is the first rule that matches, as without the index. Each other
+ * long list of values, such as a negated one, has an index of its own.
  *
  * Flow:      mesh/compile/authorization.c makes the sets and snapshot_seal() their indexes;
  *            proxy/auth/authorize.c evaluates them.
@@ -48,6 +49,8 @@ struct condition {
     size_t one_of_count;
     struct pattern *none_of;
     size_t none_of_count;
+    /* Made by policy_set_index. The items are positions in the list. NULL: all values are tried. */
+    const struct text_index *one_of_index, *none_of_index;
 };
 
 struct clause {

@@ -14,6 +14,15 @@ struct question {
     const struct variant *path_variants; /* computed once, since most rules are about paths */
 };
 
+/* One of the two lists of a condition. */
+struct values {
+    const struct attribute_ref *attribute;
+    const struct pattern *patterns;
+    size_t count;
+    const struct text_index *index; /* or NULL */
+    bool ignores_case;
+};
+
 /* ---- one rule ---- */
 
 static bool claim_has(const struct pattern *p, const struct attribute_value *v)
@@ -41,21 +50,65 @@ static bool items_have(const struct pattern *p, struct str items)
     return false;
 }
 
-static bool has_any(const struct condition *c, const struct pattern *patterns, size_t count,
-                    const struct attribute_value *v)
+static bool has_one(const struct values *l, size_t position, const struct attribute_value *v)
 {
-    enum attribute_value_kind kind = attribute_kind(c->attribute.id);
+    const enum attribute_value_kind kind = attribute_kind(l->attribute->id);
+    const struct pattern *p = &l->patterns[position];
 
+    return kind == VALUE_IP      ? p->kind == PATTERN_SUBNET && cidr_has(&p->subnet, v->address)
+           : kind == VALUE_PORT  ? p->kind == PATTERN_PORT && p->port == v->address->port
+           : kind == VALUE_CLAIM ? claim_has(p, v)
+           : kind == VALUE_ITEMS ? items_have(p, v->text)
+                                 : pattern_has(p, v->text, l->ignores_case);
+}
+
+/* The text under which an index has the value, which is no claim. */
+static struct str indexed_text(enum attribute id, const struct attribute_value *v,
+                               char address[POLICY_ADDRESS_TEXT_MAX])
+{
+    const enum attribute_value_kind kind = attribute_kind(id);
+
+    return kind == VALUE_IP || kind == VALUE_PORT ? policy_address_text(kind, v->address, address)
+                                                  : v->text;
+}
+
+struct value_search {
+    const struct values *list;
+    const struct attribute_value *value;
+};
+
+static bool is_match(void *value_search, size_t position)
+{
+    const struct value_search *s = value_search;
+
+    return has_one(s->list, position, s->value);
+}
+
+static bool index_has(const struct values *l, const struct attribute_value *v)
+{
+    UNINITIALIZED char address[POLICY_ADDRESS_TEXT_MAX];
+    struct value_search s = {l, v};
+    struct str text;
+
+    if (attribute_kind(l->attribute->id) != VALUE_CLAIM) {
+        text = indexed_text(l->attribute->id, v, address);
+        return text_index_find(l->index, text, l->count, is_match, &s) < l->count;
+    }
+    for (size_t at = 0; claim_next(v, &at, &text);) {
+        if (text_index_find(l->index, text, l->count, is_match, &s) < l->count)
+            return true;
+    }
+    return false;
+}
+
+static bool has_any(const struct values *l, const struct attribute_value *v)
+{
     if (!v->is_there)
         return false;
-    for (size_t i = 0; i < count; i++) {
-        const struct pattern *p = &patterns[i];
-
-        if (kind == VALUE_IP      ? p->kind == PATTERN_SUBNET && cidr_has(&p->subnet, v->address)
-            : kind == VALUE_PORT  ? p->kind == PATTERN_PORT && p->port == v->address->port
-            : kind == VALUE_CLAIM ? claim_has(p, v)
-            : kind == VALUE_ITEMS ? items_have(p, v->text)
-                                  : pattern_has(p, v->text, c->ignores_case))
+    if (l->index)
+        return index_has(l, v);
+    for (size_t i = 0; i < l->count; i++) {
+        if (has_one(l, i, v))
             return true;
     }
     return false;
@@ -72,40 +125,43 @@ static const struct variant *other_variants(const struct question *q, const stru
     return variants_of(q->s, a, v->text);
 }
 
-static bool has_reading(const struct condition *c, const struct pattern *patterns, size_t count,
-                        const struct variant *r)
+static struct attribute_value value_of(const struct variant *r)
 {
-    const struct attribute_value v = {.is_there = true, .text = r->text};
+    return (struct attribute_value){.is_there = true, .text = r->text};
+}
 
-    return has_any(c, patterns, count, &v);
+static bool has_reading(const struct values *l, const struct variant *r)
+{
+    const struct attribute_value v = value_of(r);
+
+    return has_any(l, &v);
 }
 
 /* For values that lead to a refusal: a match in any variant counts. */
-static bool is_forbidden(const struct condition *c, const struct pattern *patterns, size_t count,
-                         const struct question *q, const struct attribute_value *v)
+static bool is_forbidden(const struct values *l, const struct question *q,
+                         const struct attribute_value *v)
 {
-    struct condition wider = *c;
+    const enum attribute id = l->attribute->id;
+    struct values wider = *l;
 
-    if (count == 0)
+    if (l->count == 0)
         return false;
-    if (q->is_tunnel && (c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH ||
-                         c->attribute.id == ATTRIBUTE_REQUEST_METHOD))
+    if (q->is_tunnel && (id == ATTRIBUTE_REQUEST_URL_PATH || id == ATTRIBUTE_REQUEST_METHOD))
         return true;
-    wider.ignores_case |= c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH;
-    if (has_any(&wider, patterns, count, v))
+    wider.ignores_case |= id == ATTRIBUTE_REQUEST_URL_PATH;
+    if (has_any(&wider, v))
         return true;
-    for (const struct variant *r = other_variants(q, &c->attribute, v); r; r = r->next) {
-        if (has_reading(&wider, patterns, count, r))
+    for (const struct variant *r = other_variants(q, l->attribute, v); r; r = r->next) {
+        if (has_reading(&wider, r))
             return true;
     }
     return false;
 }
 
-static bool names_parameters(const struct condition *c, const struct pattern *patterns,
-                             size_t count, const struct attribute_value *v)
+static bool names_parameters(const struct values *l, const struct attribute_value *v)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (str_has(patterns[i].text, ';') && has_any(c, &patterns[i], 1, v))
+    for (size_t i = 0; i < l->count; i++) {
+        if (str_has(l->patterns[i].text, ';') && has_one(l, i, v))
             return true;
     }
     return false;
@@ -113,35 +169,39 @@ static bool names_parameters(const struct condition *c, const struct pattern *pa
 
 /* A person passes by a value for hosts, or by one that admits the service of the host too. The
  * host's own identity may be in another namespace than that service. */
-static bool person_may_pass(const struct condition *c, const struct pattern *patterns, size_t count,
-                            const struct question *q, const struct attribute_value *v)
+static bool person_may_pass(const struct values *l, const struct question *q,
+                            const struct attribute_value *v)
 {
-    const struct variant *service =
-        attribute_scope(c->attribute.id) == SCOPE_PEER ? other_variants(q, &c->attribute, v) : NULL;
-    bool may = !service;
+    const struct variant *other =
+        attribute_scope(l->attribute->id) == SCOPE_PEER ? other_variants(q, l->attribute, v) : NULL;
+    struct attribute_value service;
 
-    for (size_t i = 0; i < count && !may; i++)
-        may = has_any(c, &patterns[i], 1, v) &&
-              (str_contains(patterns[i].text, "host-") || has_reading(c, &patterns[i], 1, service));
-    return may;
+    if (!other)
+        return true;
+    service = value_of(other);
+    for (size_t i = 0; i < l->count; i++) {
+        if (has_one(l, i, v) &&
+            (str_contains(l->patterns[i].text, "host-") || has_one(l, i, &service)))
+            return true;
+    }
+    return false;
 }
 
 /* For values that let a request pass: the literal value must match, and so must each variant of a
  * path that could lead elsewhere, such as "/public/..%2Fadmin" or "/admin;.css". */
-static bool is_permitted(const struct condition *c, const struct pattern *patterns, size_t count,
-                         const struct question *q, const struct attribute_value *v)
+static bool is_permitted(const struct values *l, const struct question *q,
+                         const struct attribute_value *v)
 {
     unsigned required = VARIANT_MOVES | (q->is_allow ? 0 : VARIANT_DECODES_SLASHES);
 
-    if (!has_any(c, patterns, count, v))
+    if (!has_any(l, v))
         return false;
-    if (c->attribute.id != ATTRIBUTE_REQUEST_URL_PATH)
-        return partner_may_pass_by(q->s, c->attribute.id) &&
-               person_may_pass(c, patterns, count, q, v);
+    if (l->attribute->id != ATTRIBUTE_REQUEST_URL_PATH)
+        return partner_may_pass_by(q->s, l->attribute->id) && person_may_pass(l, q, v);
     for (const struct variant *r = q->path_variants; r; r = r->next) {
-        if (!(r->traits & required) || has_reading(c, patterns, count, r))
+        if (!(r->traits & required) || has_reading(l, r))
             continue;
-        if (!(r->traits & VARIANT_DROPS_PARAMETERS) || !names_parameters(c, patterns, count, v))
+        if (!(r->traits & VARIANT_DROPS_PARAMETERS) || !names_parameters(l, v))
             return false;
     }
     return !q->is_tunnel;
@@ -150,13 +210,16 @@ static bool is_permitted(const struct condition *c, const struct pattern *patter
 static bool holds(const struct condition *c, const struct question *q)
 {
     UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
-    struct attribute_value v = attribute_get(q->s, &c->attribute, scratch);
+    const struct attribute_value v = attribute_get(q->s, &c->attribute, scratch);
+    const struct values one_of = {&c->attribute, c->one_of, c->one_of_count, c->one_of_index,
+                                  c->ignores_case};
+    const struct values none_of = {&c->attribute, c->none_of, c->none_of_count, c->none_of_index,
+                                   c->ignores_case};
 
     if (q->is_allow)
-        return (c->one_of_count == 0 || is_permitted(c, c->one_of, c->one_of_count, q, &v)) &&
-               !is_forbidden(c, c->none_of, c->none_of_count, q, &v);
-    return (c->one_of_count == 0 || is_forbidden(c, c->one_of, c->one_of_count, q, &v)) &&
-           !is_permitted(c, c->none_of, c->none_of_count, q, &v);
+        return (one_of.count == 0 || is_permitted(&one_of, q, &v)) &&
+               !is_forbidden(&none_of, q, &v);
+    return (one_of.count == 0 || is_forbidden(&one_of, q, &v)) && !is_permitted(&none_of, q, &v);
 }
 
 static bool clause_holds(const struct clause *c, const struct question *q)
@@ -220,18 +283,13 @@ static bool entry_applies(void *question, size_t position)
 /* The first entry below `limit` by which a rule applies, or `limit`. */
 static size_t find_entry(const struct attribute_index *x, struct question *q, size_t limit)
 {
-    const enum attribute_value_kind kind = attribute_kind(x->attribute.id);
     UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX], address[POLICY_ADDRESS_TEXT_MAX];
     const struct attribute_value v = attribute_get(q->s, &x->attribute, scratch);
     const struct variant *other = q->is_allow ? NULL : other_variants(q, &x->attribute, &v);
 
-    if (v.is_there) {
-        const struct str text = kind == VALUE_IP || kind == VALUE_PORT
-                                    ? policy_address_text(kind, v.address, address)
-                                    : v.text;
-
-        limit = text_index_find(x->values, text, limit, entry_applies, q);
-    }
+    if (v.is_there)
+        limit = text_index_find(x->values, indexed_text(x->attribute.id, &v, address), limit,
+                                entry_applies, q);
     for (; other; other = other->next)
         limit = text_index_find(x->values, other->text, limit, entry_applies, q);
     return limit;

@@ -36,7 +36,9 @@ static const struct {
     {"authorizer", "user_count"},
     {"tls_material", "further"}, /* `creds` has the digests */
     {"tls_material", "further_count"},
-    {"policy_set", "index"},    /* made of the rules */
+    {"policy_set", "index"}, /* made of the rules */
+    {"condition", "one_of_index"},
+    {"condition", "none_of_index"},
     {"route", "filters"},       /* made of `fault` and `cors` */
     {"route_rewrite", "regex"}, /* made of `pattern` */
 };

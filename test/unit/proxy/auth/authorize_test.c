@@ -1,4 +1,5 @@
 /* AuthorizationPolicies by their meaning: what each lets pass, on both sides of every boundary. */
+#include "mesh/format/json.h"
 #include "proxy/auth/authorize.h"
 #include "test/unit/fixtures/compile_world.h"
 
@@ -9,6 +10,7 @@ struct asked {
     struct stream stream;
     struct connection_info client;
     struct identity peer;
+    struct token_facts token;
     struct stream_info info;
     char uri[128];
 };
@@ -27,6 +29,12 @@ static void set(struct asked *a, struct str name, struct str value)
         a->client.is_mutual = true;
         CHECK(identity_parse(a->client.peer_uri, &a->peer, &err) == 0);
         a->client.peer = &a->peer;
+    } else if (str_eq(name, STR("claims"))) {
+        struct node *claims;
+
+        CHECK(json_read(value, &a->arena, &claims, &err) == 0);
+        a->token.claims = claims;
+        a->info.token = &a->token;
     } else if (str_eq(name, STR("ip"))) {
         CHECK(addr_parse_ip(value, &a->client.remote));
     } else if (str_eq(name, STR("balancer"))) {
@@ -206,6 +214,24 @@ TEST(conditions_are_told_apart)
         {"rules: [{when: [{key: source.namespace, values: [a]}]}, {to: [{operation: {paths: "
          "[/b]}}]}]",
          {"+peer=a/x", "+path=/b", "-"}},
+    };
+
+    ALLOW(rows);
+}
+
+#define LONG_LIST "[a, b, c, d, e, f, g, 'h*', '*i']"
+
+TEST(each_value_of_a_claim_or_header_is_looked_up_in_a_long_list)
+{
+    static const struct row rows[] = {
+        {"rules: [{when: [{key: 'request.auth.claims[g]', notValues: " LONG_LIST "}]}]",
+         {"+", "+claims={\"g\":[\"x\",\"A\"]}", "-claims={\"g\":\"hx\"}",
+          "-claims={\"g\":[\"x\",\"xi\"]}"}},
+        {"rules: [{when: [{key: 'request.auth.claims[g]', values: " LONG_LIST "}]}]",
+         {"-", "-claims={\"g\":[\"x\",\"A\"]}", "+claims={\"g\":[\"x\",\"g\"]}"}},
+        {"rules: [{when: [{key: 'request.experimental.inline.headers[g]', notValues: " LONG_LIST
+         "}]}]",
+         {"+g=x,y", "-g=x,a"}},
     };
 
     ALLOW(rows);
@@ -564,15 +590,46 @@ static void add_many(struct world *w)
 }
 
 /* The same rules, and all of them are tried. */
+static void *copy_items(struct world *w, const void *items, size_t count, size_t size)
+{
+    return count > 0 ? arena_copy(&w->arena, items, count * size) : NULL;
+}
+
+static void drop_list_indexes(struct world *w, struct authorization_rule *r)
+{
+    r->groups = copy_items(w, r->groups, r->group_count, sizeof(*r->groups));
+    for (size_t i = 0; i < r->group_count; i++) {
+        struct clause_group *g = &r->groups[i];
+
+        g->clauses = copy_items(w, g->clauses, g->count, sizeof(*g->clauses));
+        for (struct clause *c = g->clauses; c < g->clauses + g->count; c++) {
+            c->conditions = copy_items(w, c->conditions, c->count, sizeof(*c->conditions));
+            for (size_t k = 0; k < c->count; k++)
+                c->conditions[k].one_of_index = c->conditions[k].none_of_index = NULL;
+        }
+    }
+}
+
 static struct policy_set without_index(struct world *w, const struct policy_set *set)
 {
     struct policy_set all = *set;
 
     all.index = (struct policy_index){.others = ARENA_ARRAY(&w->arena, set->rule_count, uint32_t),
                                       .other_count = set->rule_count};
-    for (size_t i = 0; i < set->rule_count; i++)
+    all.rules = copy_items(w, set->rules, set->rule_count, sizeof(*set->rules));
+    for (size_t i = 0; i < set->rule_count; i++) {
         all.index.others[i] = (uint32_t)i;
+        drop_list_indexes(w, &all.rules[i]);
+    }
     return all;
+}
+
+/* The position of the rule that applies, or the number of rules. */
+static size_t find_position(const struct policy_set *set, const struct asked *a)
+{
+    const struct authorization_rule *r = authorize_find(set, &a->info);
+
+    return r ? (size_t)(r - set->rules) : set->rule_count;
 }
 
 TEST(the_index_finds_what_all_rules_would)
@@ -618,7 +675,7 @@ TEST(the_index_finds_what_all_rules_would)
             struct asked a;
 
             asked_init(&a, text);
-            if (authorize_find(set, &a.info) != authorize_find(&all, &a.info))
+            if (find_position(set, &a) != find_position(&all, &a))
                 fail_msg("%s: the index has another answer than all rules", text);
             arena_done(&a.arena);
         }
@@ -632,31 +689,40 @@ static size_t draw(uint64_t *seed, size_t below)
     return (size_t)(*seed >> 33) % below;
 }
 
-/* A field of a rule, its values, and the words of requests that come close to them. */
+/* A field of a rule, its values, and the words of requests that come close to them. `unasked` is a
+ * value that no request has, to make a list long. */
 static const struct drawn_field {
-    const char *start, *end, *values[10], *asked[10];
+    const char *start, *names[2], *unasked, *values[10], *asked[10];
 } drawn_fields[] = {
-    {"operation: {paths: [",
-     "]}",
+    {"operation: {",
+     {"paths", "notPaths"},
+     "/a/z",
      {"/a/b", "/A/b", "/a/*", "*/b", "/a/{*}", "/{*}/b", "/{*}/{*}/c", "/a/{**}", "/{**}/c",
       "/{*}/{**}/b/c"},
      {"path=/a/b", "path=/A/B", "path=/a/", "path=/a/b/c", "path=/b/b", "path=/a//b/c",
       "path=/a;x/b", "path=/%61/b", "path=/b/a/b/c", "path=/c"}},
-    {"operation: {notPaths: [/b/b], methods: [", "]}", {"GET", "P*"}, {"method=GET", "method=put"}},
-    {"operation: {ports: [", "]}", {"9000", "9001"}, {"method=PUT"}},
-    {"operation: {hosts: [",
-     "]}",
-     {"a.test", "*.test", "a.*", "*.A.test"},
+    {"operation: {notPaths: [/b/b], ",
+     {"methods", "notMethods"},
+     "HEAD",
+     {"GET", "P*"},
+     {"method=GET", "method=put"}},
+    {"operation: {", {"ports", "notPorts"}, "9002", {"9000", "9001"}, {"method=PUT"}},
+    {"operation: {paths: ['/a*'], ",
+     {"hosts", "notHosts"},
+     "z.a",
+     {"a.test", "*.test", "a.*", "*.A.test", "*"},
      {"host=a.test", "host=b.a.TEST", "host=a.test:80", "host=b"}},
-    {"source: {ipBlocks: [",
-     "]}",
+    {"operation: {", {"hosts", "notHosts"}, "z.a", {"a.test", "*.test", "a.*"}, {"host=a.test."}},
+    {"source: {",
+     {"ipBlocks", "notIpBlocks"},
+     "10.1.0.2/31",
      {"10.0.0.0/8", "10.1.0.0/17", "10.1.0.1", "0.0.0.0/0", "a01::/16", "::/0"},
      {"ip=10.1.0.1", "ip=10.1.128.1", "ip=11.0.0.1", "ip=a01::1", "ip=b::1"}},
-    {"source: {namespaces: [",
-     "]}",
+    {"source: {",
+     {"namespaces", "notNamespaces"},
+     "az",
      {"ab", "a*", "*b", "a*b", "*a*", "ab*b"},
-     {"peer=ab/x", "peer=abb/x", "peer=b/x", "peer=ca/x"}},
-    {"source: {notNamespaces: [", "]}", {"ab", "*b"}, {"peer=c/x"}},
+     {"peer=ab/x", "peer=abb/x", "peer=b/x", "peer=ca/x", "peer=c/x"}},
 };
 
 /* A value of an array that ends with NULL unless it is full. */
@@ -678,10 +744,12 @@ static void draw_group(uint64_t *seed, struct buf *b, bool is_source)
 
         if ((f->start[0] == 's') != is_source)
             continue;
-        buf_printf(b, "{%s", f->start);
+        buf_printf(b, "{%s%s: [", f->start, f->names[draw(seed, 4) == 0]);
+        for (size_t values = 9 * draw(seed, 2); values > 0; values--)
+            buf_printf(b, "'%s',", f->unasked);
         for (size_t values = 1 + draw(seed, 2); values > 0; values--)
             buf_printf(b, "'%s',", draw_text(seed, f->values));
-        buf_printf(b, "%s},", f->end);
+        buf_adds(b, "]}},");
         clauses--;
     }
     buf_adds(b, "],");
@@ -726,9 +794,9 @@ TEST(the_index_finds_the_rule_that_trying_all_in_order_finds)
         CHECK(!set->is_tcp);
         all = without_index(&w, set);
         for (size_t i = 0; i < 100; i++) {
-            const struct authorization_rule *want;
             struct str text = STR("");
             struct asked a;
+            size_t want;
 
             for (size_t k = 0; k < COUNT(drawn_fields); k++) {
                 if (k == 0 || draw(&seed, 2))
@@ -736,11 +804,11 @@ TEST(the_index_finds_the_rule_that_trying_all_in_order_finds)
                                         draw_text(&seed, drawn_fields[k].asked));
             }
             asked_init(&a, text.p);
-            want = authorize_find(&all, &a.info);
-            if (authorize_find(set, &a.info) != want)
+            want = find_position(&all, &a);
+            if (find_position(set, &a) != want)
                 fail_msg("seed %d: the index finds another rule for%s", (int)round, text.p);
-            later += want && want != set->rules;
-            none += !want;
+            later += want > 0 && want < set->rule_count;
+            none += want == set->rule_count;
             arena_done(&a.arena);
         }
         world_done(&w);
