@@ -66,9 +66,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         rc = xds_stream_on_request(s, str_sub(rest, 2, n), &why, &err);
         rest = str_sub(rest, 2 + n, rest.n);
         xds_stream_set_stamp(s, str_sub(STR("stamp"), 0, turn % 3));
-        xds_stream_invalidate(s);
+        xds_stream_invalidate(s, XDS_ALL_TYPES);
         answer(s, &out);
-        xds_stream_invalidate(s);
+        xds_stream_invalidate(s, XDS_ALL_TYPES);
         if (xds_stream_next(s, &out))
             abort();
     }

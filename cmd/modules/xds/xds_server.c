@@ -199,12 +199,12 @@ void xds_server_adopt(struct xds_server *s, struct io *io)
     grpc_server_adopt(s->grpc, io);
 }
 
-void xds_server_invalidate(struct xds_server *s)
+void xds_server_invalidate(struct xds_server *s, unsigned changed)
 {
     for (struct list_node *l = s->calls.next; l != &s->calls; l = l->next) {
         struct call *c = CONTAINER(l, struct call, link);
 
-        xds_stream_invalidate(c->xds);
+        xds_stream_invalidate(c->xds, changed);
         grpc_call_wake(c->grpc);
     }
 }
@@ -225,7 +225,7 @@ void xds_server_hold(struct xds_server *s, unsigned held)
 
     s->held = held;
     if (is_released)
-        xds_server_invalidate(s);
+        xds_server_invalidate(s, XDS_ALL_TYPES);
 }
 
 void xds_server_set_stamp(struct xds_server *s, struct str stamp)

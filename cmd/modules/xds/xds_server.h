@@ -60,8 +60,8 @@ struct str xds_server_rejection(const struct xds_server *s, enum xds_type type, 
 /* The server takes requests of these types, as bits, but sends no responses. */
 void xds_server_hold(struct xds_server *s, unsigned held);
 void xds_server_set_stamp(struct xds_server *s, struct str stamp); /* see xds_stream.h */
-/* Look up all subscribed resources again and send those that have changed. */
-void xds_server_invalidate(struct xds_server *s);
+/* Look up the subscribed resources of these types again, and send those that have changed. */
+void xds_server_invalidate(struct xds_server *s, unsigned changed);
 void xds_server_repeat(struct xds_server *s, enum xds_type type); /* see xds_stream_repeat */
 /* Call `fn` for each listener, "HOST:PORT", to which a client is subscribed. */
 typedef void xds_client_fn(void *arg, const struct xds_peer *who, struct str name);

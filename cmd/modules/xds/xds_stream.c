@@ -194,13 +194,15 @@ size_t xds_stream_names(const struct xds_stream *s)
     return sum;
 }
 
-void xds_stream_invalidate(struct xds_stream *s)
+void xds_stream_invalidate(struct xds_stream *s, unsigned changed)
 {
     const struct map_entry *e;
 
     for (enum xds_type type = 0; type < XDS_TYPES; type++) {
         struct subscription *u = &s->of[type];
 
+        if (!(changed & BIT(type)))
+            continue;
         u->is_due = u->names.count > 0 || u->is_wildcard;
         for (size_t i = 0; goes_alone(s, type) && (e = map_each(&u->names, &i));)
             ((struct resource *)e->value)->is_looked_up = false;

@@ -39,6 +39,8 @@ enum xds_type {
     XDS_TYPES
 };
 
+#define XDS_ALL_TYPES (BIT(XDS_TYPES) - 1)
+
 #define XDS_STAMPED XDS_CLUSTER /* the type that always gets the newest stamp */
 
 enum xds_found {
@@ -65,7 +67,8 @@ void xds_stream_free(struct xds_stream *s); /* NULL is fine */
  * and points into the message; it is empty otherwise, and if the resource was rejected before. */
 int xds_stream_on_request(struct xds_stream *s, struct str message, struct str *rejected,
                           struct err *err) MUST_USE;
-void xds_stream_invalidate(struct xds_stream *s); /* resources may have changed */
+/* `changed` has a bit for each type whose resources may have changed. */
+void xds_stream_invalidate(struct xds_stream *s, unsigned changed);
 /* Send the resources of a type again, although they have not changed. */
 void xds_stream_repeat(struct xds_stream *s, enum xds_type type);
 void xds_stream_take_stamps(struct xds_stream *s, xds_stamp_fn *on_stamp);

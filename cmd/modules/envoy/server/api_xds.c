@@ -36,7 +36,7 @@ static struct str write_response(struct arena *a, enum xds_type type, const stru
     json_str(&w, "type_url", xds_type_url(type));
     json_array(&w, "resources");
     for (size_t i = 0; (e = map_each(resources, &i));)
-        json_raw(&w, NULL, buf_str(&((const struct envoy_offer *)e->value)->text));
+        json_raw(&w, NULL, buf_str(((const struct envoy_offer *)e->value)->text));
     hash_sha256(str_sub(buf_str(out), at, out->n), digest);
     json_end(&w);
     version = arena_hex(a, digest, VERSION_BYTES);

@@ -10,14 +10,13 @@
 #include "mesh/kinds/kinds.h"
 #include "mesh/os/log.h"
 
-#define ALL_TYPES (BIT(XDS_TYPES) - 1)
-#define RETRY_MS  1000
+#define RETRY_MS 1000
 
 unsigned envoy_held_types(const struct envoy *e)
 {
     if (!e->has_config || e->report.is_open || hold_is_starting(e->server))
-        return ALL_TYPES;
-    return hold_is_on(e->server) ? ALL_TYPES & ~(BIT(XDS_SECRET) | BIT(XDS_ENDPOINTS)) : 0;
+        return XDS_ALL_TYPES;
+    return hold_is_on(e->server) ? XDS_ALL_TYPES & ~(BIT(XDS_SECRET) | BIT(XDS_ENDPOINTS)) : 0;
 }
 
 /* The name of a cluster ends with "|FQDN". Documents decide on the endpoints of other services. */

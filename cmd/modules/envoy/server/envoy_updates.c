@@ -50,7 +50,7 @@ static struct xds_state state_of_polls(const struct envoy *e)
 struct xds_state envoy_answers(const struct envoy *e)
 {
     if (e->source.api == ENVOY_FILES)
-        return (struct xds_state){.pending = e->is_changed ? BIT(XDS_TYPES) - 1 : 0};
+        return (struct xds_state){.pending = e->is_changed ? XDS_ALL_TYPES : 0};
     return e->source.api == ENVOY_REST ? state_of_polls(e) : xds_server_state(e->streams);
 }
 
@@ -160,6 +160,7 @@ void envoy_update(struct envoy *e)
     struct envoy_answers answers = {.pending = state.pending,
                                     .is_starting = state.is_starting,
                                     .is_absent = e->source.api == ENVOY_FILES};
+    unsigned changed;
 
     if (!e->has_config)
         return;
@@ -172,9 +173,10 @@ void envoy_update(struct envoy *e)
         avoid_log_files_of_filters(e);
     if (state.rejections[XDS_ROUTE].n || e->refused_routes.count)
         note_refused_routes(e);
-    if (envoy_rollout_step(&e->rollout, &e->config, e->is_changed, answers,
-                           loop_now_ms(e->server->loop)))
-        xds_server_invalidate(e->streams);
+    changed = envoy_rollout_step(&e->rollout, &e->config, e->is_changed, answers,
+                                 loop_now_ms(e->server->loop));
+    if (changed)
+        xds_server_invalidate(e->streams, changed);
     e->is_changed = false;
     if (e->rollout.next_ms && !answers.is_absent)
         timer_set(&e->update_timer, e->rollout.next_ms);

@@ -459,7 +459,7 @@ static int handle_request(struct envoy *e, struct str metadata, struct envoy_sou
     if (!is_same_source) {
         e->failure.code = ERR_NONE;
         drop_config(e);
-        xds_server_hold(e->streams, BIT(XDS_TYPES) - 1);
+        xds_server_hold(e->streams, XDS_ALL_TYPES);
     }
     reconfigure(e);
     if (e->failure.code && !is_same_source) { /* there is none that it could read */
@@ -546,7 +546,7 @@ static enum xds_found find_resource(void *arg, const struct xds_peer *who, enum 
         return XDS_PENDING;
     if (!o)
         return XDS_MISSING;
-    buf_add(out, buf_str(&o->text));
+    buf_add(out, buf_str(o->text));
     return XDS_FOUND;
 }
 
@@ -747,7 +747,7 @@ static void on_hold(const struct envoys *all)
         struct envoy *e = one->value;
 
         envoy_follow_hold(e);
-        xds_server_invalidate(e->streams);
+        xds_server_invalidate(e->streams, XDS_ALL_TYPES);
     }
 }
 

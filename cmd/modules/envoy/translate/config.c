@@ -1,10 +1,8 @@
 #include "cmd/modules/envoy/translate/parts.h"
 
-#include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/compile/compile.h"
 #include "mesh/format/json.h"
-#include "pki/key.h"
 
 #define FILE_NAME_BYTES 100u /* of the resource's name; a hash keeps files apart */
 #define MANY_POLLS      100u /* by REST, each cluster has a connection and a poll of its own */
@@ -194,7 +192,7 @@ static bool skip_warming(struct node *cluster)
 
 static int take_room(struct translator *t, enum xds_type type, const struct buf *text, size_t *room)
 {
-    if (text->failed)
+    if (text->failed || text->n > *room)
         return err_set(&t->err, ERR_LIMIT, "its %s are too large: limit what it sees by a Sidecar",
                        str_cstr(xds_type_name(type)));
     *room -= text->n;
@@ -204,9 +202,8 @@ static int take_room(struct translator *t, enum xds_type type, const struct buf 
 static int encode_one(struct translator *t, enum xds_type type, const struct map_entry *e,
                       struct map *out, size_t *room)
 {
-    struct buf *text = MEM_NEW(struct buf);
+    struct buf *text = envoy_encoded_new(*room);
 
-    buf_init(text, *room);
     map_put(out, e->key, text);
     if (t->in->source.api >= ENVOY_REST)
         json_write(e->value, 0, text);
@@ -233,13 +230,10 @@ static int encode(struct translator *t, enum xds_type type)
 
 static int keep_assignment(struct translator *t, struct str name, size_t *room)
 {
-    const struct buf *former = map_get(&t->in->previous->resources[XDS_ENDPOINTS], name);
-    struct buf *text = MEM_NEW(struct buf);
+    struct buf *text = map_get(&t->in->previous->resources[XDS_ENDPOINTS], name);
 
-    assert(former);
-    buf_init(text, *room);
-    buf_add(text, buf_str(former));
-    map_put(&t->out->resources[XDS_ENDPOINTS], name, text);
+    assert(text);
+    map_put(&t->out->resources[XDS_ENDPOINTS], name, envoy_encoded_ref(text));
     return take_room(t, XDS_ENDPOINTS, text, room);
 }
 
@@ -356,25 +350,11 @@ bool envoy_config_same(const struct envoy_config *a, const struct envoy_config *
         for (size_t i = 0; (e = map_each(&a->resources[type], &i));) {
             const struct buf *other = map_get(&b->resources[type], e->key);
 
-            if (!other || !str_eq(buf_str(other), buf_str(e->value)))
+            if (!other || !envoy_encoded_same(other, e->value))
                 return false;
         }
     }
     return true;
-}
-
-void envoy_resources_done(struct map *resources)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(resources, &i));) {
-        struct buf *text = e->value;
-
-        key_wipe(text->p, text->cap);
-        buf_done(text);
-        mem_free(text);
-    }
-    map_done(resources);
 }
 
 void envoy_config_done(struct envoy_config *c)

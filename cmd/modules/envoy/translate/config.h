@@ -3,13 +3,14 @@
  *
  * Flow:      the server makes it after each change that affects the host. config.c compiles the
  *            host's view, and the other files of this folder translate the snapshot.
- * Ownership: envoy_config_make to envoy_config_done; nothing of the input is kept.
+ * Ownership: envoy_config_make to envoy_config_done; nothing of the input is borrowed.
  * Errors:    a rule that cannot be translated is listed in `problems`; an access rule fails closed.
  * Threads:   pure, except for `certify` and `list_people`.
  * Source:    the API of Envoy 1.36.
  */
 #pragma once
 
+#include "cmd/modules/envoy/translate/encoded.h"
 #include "cmd/modules/xds/xds_stream.h"
 #include "mesh/view/view_cache.h"
 
@@ -73,7 +74,7 @@ struct envoy_input {
 };
 
 struct envoy_config {
-    struct map resources[XDS_TYPES]; /* name -> struct buf *: binary for gRPC, else JSON */
+    struct map resources[XDS_TYPES]; /* name -> encoded.h: binary for gRPC, else JSON */
     struct map respelled;    /* the secrets that name files, with other spellings of those */
     struct map idle_filters; /* name -> non-NULL: no rule uses them */
     struct map log_files;    /* path -> non-NULL */
@@ -98,8 +99,6 @@ int envoy_config_make(const struct envoy_input *in, struct envoy_config *out,
 /* by their resources */
 bool envoy_config_same(const struct envoy_config *a, const struct envoy_config *b);
 void envoy_config_done(struct envoy_config *c); /* wipes the keys; all zero is fine */
-
-void envoy_resources_done(struct map *resources); /* one of `resources`; wipes it */
 
 /* ENVOY_FILES: the file that has this resource, without the folder. All listeners are in one, and
  * so are all clusters. */

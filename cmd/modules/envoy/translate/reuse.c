@@ -5,7 +5,6 @@
  * translator starts to read something new, add it here and to reuse_test.c. */
 #include "cmd/modules/envoy/translate/parts.h"
 
-#include "mesh/base/mem.h"
 #include "mesh/compile/endpoints.h"
 #include "mesh/compile/inputs.h"
 
@@ -182,20 +181,6 @@ static bool has_same_traits(struct translator *t, const struct envoy_config *pre
 
 /* ---- copies ---- */
 
-static void copy_texts(struct map *to, const struct map *from)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(from, &i));) {
-        const struct str text = buf_str(e->value);
-        struct buf *copy = MEM_NEW(struct buf);
-
-        buf_init(copy, text.n + 1);
-        buf_add(copy, text);
-        map_put(to, e->key, copy);
-    }
-}
-
 static void copy_set(struct map *to, const struct map *from)
 {
     const struct map_entry *e;
@@ -210,10 +195,10 @@ static void copy_rules(struct envoy_config *to, const struct envoy_config *from)
 
     for (enum xds_type type = 0; type < XDS_TYPES; type++) {
         if (type != XDS_ENDPOINTS)
-            copy_texts(&to->resources[type], &from->resources[type]);
+            envoy_resources_share(&to->resources[type], &from->resources[type]);
     }
-    copy_texts(&to->respelled, &from->respelled);
-    copy_texts(&to->unwarmed, &from->unwarmed);
+    envoy_resources_share(&to->respelled, &from->respelled);
+    envoy_resources_share(&to->unwarmed, &from->unwarmed);
     copy_set(&to->idle_filters, &from->idle_filters);
     copy_set(&to->log_files, &from->log_files);
     copy_set(&to->problems, &from->problems);

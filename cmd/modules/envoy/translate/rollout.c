@@ -1,7 +1,6 @@
 #include "cmd/modules/envoy/translate/rollout.h"
 
 #include "mesh/base/mem.h"
-#include "pki/key.h"
 
 #define REFERRING (BIT(XDS_CLUSTER) | BIT(XDS_LISTENER) | BIT(XDS_ROUTE) | BIT(XDS_FILTER))
 
@@ -25,15 +24,17 @@ static void note_change(struct turn *t, enum xds_type type, struct envoy_deliver
     t->changed |= BIT(type);
 }
 
-static void free_text(struct buf *text)
+static void set_text(struct envoy_offer *o, struct buf *text)
 {
-    key_wipe(text->p, text->cap);
-    buf_done(text);
+    struct buf *former = o->text;
+
+    o->text = envoy_encoded_ref(text);
+    envoy_encoded_unref(former);
 }
 
 static void free_offer(struct envoy_offer *o)
 {
-    free_text(&o->text);
+    envoy_encoded_unref(o->text);
     str_free(o->delivery.rejection);
     mem_free(o);
 }
@@ -50,7 +51,7 @@ static bool is_unwarmed(const struct turn *t, struct str cluster, const struct e
 {
     const struct buf *text = map_get(&t->wanted->unwarmed, cluster);
 
-    return text && str_eq(buf_str(text), buf_str(&o->text));
+    return text && envoy_encoded_same(text, o->text);
 }
 
 enum { ADD = 1, REPLACE = 2 };
@@ -62,22 +63,24 @@ static bool offer(struct turn *t, enum xds_type type, const struct map *resource
     bool has_added = false;
 
     for (size_t i = 0; (e = map_each(resources, &i));) {
-        const struct buf *other =
-            type == XDS_SECRET ? map_get(&t->wanted->respelled, e->key) : NULL;
-        const struct str text = buf_str(other && t->r->is_respelled ? other : e->value);
+        struct buf *other = type == XDS_SECRET ? map_get(&t->wanted->respelled, e->key) : NULL;
+        struct buf *text = other && t->r->is_respelled ? other : e->value;
         struct envoy_offer *o = map_get(&t->r->offers[type], e->key);
 
-        if (!(how & (o ? REPLACE : ADD)) || (o && str_eq(buf_str(&o->text), text)) ||
-            (o && type == XDS_CLUSTER && is_unwarmed(t, e->key, o)))
+        if (!(how & (o ? REPLACE : ADD)))
+            continue;
+        if (o && envoy_encoded_same(o->text, text)) {
+            set_text(o, text); /* an equal copy would stay in memory, and be compared each time */
+            continue;
+        }
+        if (o && type == XDS_CLUSTER && is_unwarmed(t, e->key, o))
             continue;
         if (!o) {
             o = MEM_NEW(struct envoy_offer);
             map_put(&t->r->offers[type], e->key, o);
             has_added = true;
         }
-        free_text(&o->text);
-        buf_init(&o->text, text.n + 1);
-        buf_add(&o->text, text);
+        set_text(o, text);
         o->names_files = other != NULL;
         note_change(t, type, &o->delivery);
     }
@@ -99,24 +102,11 @@ static void mark_unused(struct envoy_rollout *r, enum xds_type type, const struc
 
 /* ---- a round ---- */
 
-static void stage(struct map *staged, const struct map *resources)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(resources, &i));) {
-        struct buf *text = MEM_NEW(struct buf);
-
-        buf_init(text, SIZE_MAX / 2);
-        buf_add(text, buf_str(e->value));
-        map_put(staged, e->key, text);
-    }
-}
-
 static void stage_filters(struct envoy_rollout *r, const struct envoy_config *wanted)
 {
     const struct map_entry *e;
 
-    stage(&r->staged[XDS_FILTER], &wanted->resources[XDS_FILTER]);
+    envoy_resources_share(&r->staged[XDS_FILTER], &wanted->resources[XDS_FILTER]);
     for (size_t i = 0; (e = map_each(&wanted->idle_filters, &i));)
         map_put(&r->staged_idle, e->key, map_del(&r->staged[XDS_FILTER], e->key));
 }
@@ -128,7 +118,7 @@ static bool replaces_any(const struct map *offers, const struct map *resources)
     for (size_t i = 0; (e = map_each(resources, &i));) {
         const struct envoy_offer *o = map_get(offers, e->key);
 
-        if (o && !str_eq(buf_str(&o->text), buf_str(e->value)))
+        if (o && !envoy_encoded_same(o->text, e->value))
             return true;
     }
     return false;
@@ -157,8 +147,8 @@ static void offer_clusters(struct turn *t)
     r->is_behind = false;
     for (enum xds_type type = 0; type < XDS_TYPES; type++)
         mark_unused(r, type, &wanted[type]);
-    stage(&r->staged[XDS_LISTENER], &wanted[XDS_LISTENER]);
-    stage(&r->staged[XDS_ROUTE], &wanted[XDS_ROUTE]);
+    envoy_resources_share(&r->staged[XDS_LISTENER], &wanted[XDS_LISTENER]);
+    envoy_resources_share(&r->staged[XDS_ROUTE], &wanted[XDS_ROUTE]);
     stage_filters(r, t->wanted);
     offer(t, XDS_SECRET, &wanted[XDS_SECRET], ADD);
     offer(t, XDS_ENDPOINTS, &wanted[XDS_ENDPOINTS], ADD);
@@ -291,8 +281,8 @@ static void limit_start(struct turn *t)
         offer(t, XDS_CLUSTER, &t->wanted->unwarmed, REPLACE);
 }
 
-bool envoy_rollout_step(struct envoy_rollout *r, const struct envoy_config *wanted, bool is_new,
-                        struct envoy_answers answers, int64_t now_ms)
+unsigned envoy_rollout_step(struct envoy_rollout *r, const struct envoy_config *wanted, bool is_new,
+                            struct envoy_answers answers, int64_t now_ms)
 {
     struct turn t = {.r = r, .wanted = wanted, .answers = answers, .now_ms = now_ms};
     bool is_settled;
@@ -312,7 +302,7 @@ bool envoy_rollout_step(struct envoy_rollout *r, const struct envoy_config *want
     limit_start(&t);
     for (enum xds_type type = 0; type < XDS_TYPES; type++)
         remove_unused(&t, type, is_settled);
-    return t.changed != 0;
+    return t.changed;
 }
 
 bool envoy_rollout_is_complete(const struct envoy_rollout *r)

@@ -16,7 +16,7 @@
  *
  * Flow:      the server calls envoy_rollout_step after each new configuration and each answer of
  *            the Envoy. Streams, polls and exports all serve `offers`.
- * Ownership: the caller's; all zero is empty. Nothing of a configuration is kept.
+ * Ownership: the caller's; all zero is empty. It holds references to encoded resources.
  * Threads:   pure.
  * Source:    Envoy, "xDS REST and gRPC protocol", "Eventual consistency considerations".
  */
@@ -37,7 +37,7 @@ struct envoy_delivery {
 };
 
 struct envoy_offer {
-    struct buf text; /* as in envoy_config.resources */
+    struct buf *text; /* a reference (encoded.h) */
     bool names_files;
     bool is_unused;
     int64_t remove_ms; /* 0: not decided */
@@ -71,8 +71,9 @@ struct envoy_answers {
     bool is_absent;   /* with files: Envoy reads them in the order of writing, and never answers */
 };
 
-/* `is_new`: `wanted` differs from that of the last call. Returns whether the offers changed. */
-bool envoy_rollout_step(struct envoy_rollout *r, const struct envoy_config *wanted, bool is_new,
-                        struct envoy_answers answers, int64_t now_ms);
+/* `is_new`: `wanted` differs from that of the last call. Returns a bit for each type whose offers
+ * have changed. */
+unsigned envoy_rollout_step(struct envoy_rollout *r, const struct envoy_config *wanted, bool is_new,
+                            struct envoy_answers answers, int64_t now_ms);
 bool envoy_rollout_is_complete(const struct envoy_rollout *r); /* apart from removals */
 void envoy_rollout_done(struct envoy_rollout *r);              /* wipes the keys */

@@ -234,7 +234,7 @@ static void notify_clients(struct xds *x)
 {
     for (size_t i = 0; i < COUNT(x->servers); i++) {
         if (x->servers[i])
-            xds_server_invalidate(x->servers[i]);
+            xds_server_invalidate(x->servers[i], XDS_ALL_TYPES);
     }
 }
 

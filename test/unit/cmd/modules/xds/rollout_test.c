@@ -1,7 +1,6 @@
 /* The order in which an Envoy is offered a change. */
 #include "cmd/modules/envoy/translate/rollout.h"
 
-#include "mesh/base/mem.h"
 #include "test/test.h"
 
 static struct envoy_rollout rollout;
@@ -9,9 +8,8 @@ static struct envoy_config wanted;
 
 static void put(struct map *resources, const char *name, const char *text)
 {
-    struct buf *b = MEM_NEW(struct buf);
+    struct buf *b = envoy_encoded_new(64);
 
-    buf_init(b, 64);
     buf_adds(b, text);
     map_put(resources, str_from(name), b);
 }
@@ -37,7 +35,7 @@ static void check_step(bool is_new, struct envoy_answers answers, int64_t now_ms
     buf_init(&line, 64);
     for (size_t k = 0; k < COUNT(shown); k++) {
         for (size_t i = 0; (e = map_each(&rollout.offers[shown[k]], &i));)
-            buf_add(&line, buf_str(&((const struct envoy_offer *)e->value)->text));
+            buf_add(&line, buf_str(((const struct envoy_offer *)e->value)->text));
         buf_addc(&line, '/');
     }
     CHECK_STR(buf_str(&line), want);
@@ -58,6 +56,16 @@ static void end(void)
 {
     envoy_rollout_done(&rollout);
     envoy_config_done(&wanted);
+}
+
+TEST(a_change_of_endpoints_changes_no_other_type)
+{
+    begin_with_a();
+    want("a");
+    envoy_resources_done(&wanted.resources[XDS_ENDPOINTS]);
+    put(&wanted.resources[XDS_ENDPOINTS], "a", "moved");
+    CHECK_INT(envoy_rollout_step(&rollout, &wanted, true, ANSWERED, 2), BIT(XDS_ENDPOINTS));
+    end();
 }
 
 TEST(each_step_waits_for_the_answer_to_the_one_before)
@@ -135,8 +143,8 @@ static void check_filters(const char *in_use, const char *idle)
     const struct envoy_offer *f = map_get(&rollout.offers[XDS_FILTER], STR("f")),
                              *g = map_get(&rollout.offers[XDS_FILTER], STR("g"));
 
-    CHECK_STR(buf_str(&f->text), in_use);
-    CHECK_STR(buf_str(&g->text), idle);
+    CHECK_STR(buf_str(f->text), in_use);
+    CHECK_STR(buf_str(g->text), idle);
 }
 
 static void want_filters(const char *text)
@@ -198,7 +206,7 @@ TEST(a_secret_with_files_alternates)
         CHECK(envoy_rollout_step(&rollout, &wanted, i == 0, ANSWERED, now_ms));
         CHECK(!envoy_rollout_step(&rollout, &wanted, false, ANSWERED, now_ms + 1));
         o = map_get(&rollout.offers[XDS_SECRET], STR("s"));
-        CHECK_STR(buf_str(&o->text), texts[i]);
+        CHECK_STR(buf_str(o->text), texts[i]);
     }
     end();
 }

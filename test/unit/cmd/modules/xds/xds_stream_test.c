@@ -124,10 +124,12 @@ TEST(a_response_has_all_subscribed_resources)
     check_next(s, false, "");
     ASK(s, {4, LISTENER}, {3, "a"}, {3, "b"}, {5, "1"}); /* an ACK */
     check_next(s, false, "");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, false, "");
     put(1, "b", XDS_FOUND, "three");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES & ~BIT(XDS_LISTENER));
+    check_next(s, false, "");
+    xds_stream_invalidate(s, BIT(XDS_LISTENER));
     check_next(s, false, "2: one three");
     xds_stream_free(s);
 }
@@ -144,7 +146,7 @@ TEST(a_response_waits_for_pending_resources)
     ASK(s, {4, ENDPOINTS}, {3, "a"}, {3, "b"});
     check_next(s, false, "1: one");
     put(1, "b", XDS_FOUND, "two");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, false, "1: one two");
     check_next(s, false, "2: one two");
     xds_stream_free(s);
@@ -158,11 +160,11 @@ TEST(deleted_resources_are_omitted)
     ASK(s, {4, LISTENER}, {3, "a"}, {3, "nobody"});
     check_next(s, false, "1: one");
     put(0, "a", XDS_MISSING, "");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, false, "2:");
     ASK(s, {4, LISTENER}, {5, "2"}); /* no subscription is left */
     put(0, "a", XDS_FOUND, "one");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, false, "");
     xds_stream_free(s);
 }
@@ -175,11 +177,11 @@ TEST(a_request_with_a_stale_nonce_is_ignored)
     ASK(s, {4, LISTENER}, {3, "a"});
     check_next(s, false, "1: one");
     put(0, "a", XDS_FOUND, "two");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, false, "2: two");
     ASK(s, {4, LISTENER}, {3, "b"}, {5, "1"});
     put(0, "a", XDS_FOUND, "three");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, false, "3: three");
     xds_stream_free(s);
 }
@@ -211,15 +213,15 @@ TEST(delta_sends_only_changes)
     check_next(s, true, "1: one two -nobody");
     ASK(s, {2, LISTENER}, {6, "1"});
     put(0, "a", XDS_FOUND, "three");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, true, "2: three");
     put(0, "a", XDS_MISSING, "");
     put(2, "nobody", XDS_FOUND, "somebody");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, true, "3: -a somebody");
     ASK(s, {2, LISTENER}, {4, "b"});
     put(1, "b", XDS_FOUND, "four");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, true, "");
     xds_stream_free(s);
 }
@@ -275,10 +277,10 @@ TEST(no_names_mean_the_wildcard_until_one_is_given)
     check_next(s, false, "1:");
     put(0, "a", XDS_FOUND, "one");
     put(1, "b", XDS_FOUND, "two");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, false, "2: one two");
     put(0, "a", XDS_MISSING, "");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, false, "3: two");
     CHECK(xds_stream_is_pending(s, XDS_LISTENER));
     ASK(s, {4, LISTENER}, {3, "b"}, {5, "3"});
@@ -312,7 +314,7 @@ TEST(endpoints_are_resent_if_a_cluster_changes_while_it_warms)
     check_next(s, true, "1: one");
     check_next(s, true, "");
     put(1, "b", XDS_FOUND, "two");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, true, "2: two");
     check_next(s, true, "2: one");
     xds_stream_free(s);
@@ -327,13 +329,13 @@ TEST(delta_repeats_what_a_proxy_has_rejected_with_the_next_change)
     ASK(s, {2, LISTENER});
     check_next(s, true, "1: one");
     put(1, "b", XDS_FOUND, "two");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, true, "2: two");
     send_request(s, nack, COUNT(nack), "no");
     ASK(s, {2, LISTENER}, {6, "2"});
     CHECK_STR(xds_stream_rejection(s, XDS_LISTENER, STR_NONE), "no");
     put(1, "b", XDS_MISSING, "");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, true, "3: one -b");
     ASK(s, {2, LISTENER}, {6, "3"});
     CHECK_STR(xds_stream_rejection(s, XDS_LISTENER, STR_NONE), "");
@@ -360,7 +362,7 @@ TEST(a_proxy_gets_each_secret_alone_and_may_reject_one)
     CHECK_STR(xds_stream_rejection(s, XDS_SECRET, STR("b")), "");
     CHECK_STR(xds_stream_rejection(s, XDS_SECRET, STR_NONE), "no");
     put(0, "a", XDS_FOUND, "three");
-    xds_stream_invalidate(s);
+    xds_stream_invalidate(s, XDS_ALL_TYPES);
     check_next(s, false, "3: three");
     ASK(s, {4, SECRET}, {3, "a"}, {5, "2"}); /* stale, but b is dropped */
     ASK(s, {4, SECRET}, {3, "a"}, {3, "b"}, {5, "3"});
