@@ -284,7 +284,7 @@ static void file_clause(struct filing *f, struct clause *clause, const struct co
     for (at.condition = 0; at.condition < clause->count; at.condition++) {
         struct condition *c = &clause->conditions[at.condition];
 
-        if (c == filed)
+        if (filed && c == filed)
             file_condition(f, c, at);
         else
             c->one_of_index = index_list(c, c->one_of, c->one_of_count, f->arena);
