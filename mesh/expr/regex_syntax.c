@@ -241,7 +241,8 @@ static int scan_backslash(struct scan *s)
     return 0;
 }
 
-/* Groups are told apart by number; the names, which may be longer here than there and twice the same, are left out. */
+/* Groups are told apart by number. Names are left out, since PCRE2 refuses long and repeated
+ * ones. */
 static int scan_group_name(struct scan *s, size_t prefix)
 {
     size_t n = prefix;
