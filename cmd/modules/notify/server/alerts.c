@@ -90,14 +90,20 @@ static void add_new(struct alerts *all, const struct causes *causes, bool may_ad
     map_done(&vanished);
 }
 
-/* Receivers know an alert by its labels. So once it is due, it changes only to become critical. */
+/* An incident is still listed for a while after its last bad call, and that time does not count.
+ * Receivers know an alert by its labels. So once it is due, it changes only to become critical. */
 static void see(struct alert *x, const struct cause *c, const struct alerts_round *r)
 {
     const bool is_critical = facts_are_critical(c->facts);
+    const struct str until = c->facts[FACT_UNTIL];
 
+    x->quiet_ms = (x->absent_ms ? 0 : x->quiet_ms) + r->elapsed_ms;
     x->absent_ms = 0;
-    x->lasted_ms += r->elapsed_ms;
-    set_fact(x, FACT_UNTIL, r->time);
+    if (until.n == 0 || !str_eq(until, x->facts[FACT_UNTIL])) {
+        x->lasted_ms += x->quiet_ms;
+        x->quiet_ms = 0;
+    }
+    set_fact(x, FACT_UNTIL, until.n > 0 ? until : r->time);
     if (x->news || (x->state != ALERT_PENDING && (!is_critical || facts_are_critical(x->facts))))
         return;
     for (size_t i = 0; i < FACT_UNTIL; i++) {

@@ -33,6 +33,7 @@ struct alert {
     enum alert_news news; /* what the message in progress says of it */
     /* private */
     int64_t lasted_ms, absent_ms;
+    int64_t quiet_ms; /* for which its incident has been listed without another bad call */
     unsigned relapses;
     bool is_stored;
 };

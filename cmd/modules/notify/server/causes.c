@@ -99,6 +99,7 @@ static void add_incident(struct causes *all, const struct node *n, struct str me
         [FACT_ACTION] = node_text(n, "remedy"),
         [FACT_REVISION] = describe_change(n, a),
         [FACT_SINCE] = node_text(n, "since"),
+        [FACT_UNTIL] = node_text(n, "until"),
     }};
     struct map *to = node_get(n, STR("causedBy")) ? &all->undecided : &all->by_key;
 

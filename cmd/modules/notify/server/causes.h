@@ -21,10 +21,10 @@ enum fact {
     FACT_SUMMARY,
     FACT_DESCRIPTION,
     FACT_ACTION,
-    FACT_REVISION, /* a cause may lack this and the next */
+    FACT_REVISION, /* a cause may lack this and the next two */
     FACT_SINCE,
-    /* Only an alert has these. */
     FACT_UNTIL,
+    /* Only an alert has these. */
     FACT_FINGERPRINT,
     FACT_GROUP, /* the same for the alerts that one message has announced */
     FACTS,

@@ -32,6 +32,8 @@ static const char *const states[128] = {
     ['U'] = HOSTS(SICK) ",'traffic':[" INCIDENT("web", ",'critical':true") "]",
     ['c'] = "'traffic':[" INCIDENT("web", ",'critical':true") "]",
     ['w'] = "'traffic':[" INCIDENT("web", "") "]",
+    ['x'] = "'traffic':[" INCIDENT("web", ",'critical':true,'until':'1'") "]",
+    ['y'] = "'traffic':[" INCIDENT("web", ",'critical':true,'until':'2'") "]",
     ['1'] = PROBLEM("site-down", "site a fails 10 calls"),
     ['2'] = PROBLEM("site-down", "site a fails 25 calls"),
     ['3'] = PROBLEM("site-down", "site a times out"),
@@ -133,6 +135,8 @@ TEST(one_cause_gives_one_message_and_a_healthy_day_none)
         {"r*30 n*30",                          ""},
         {"a*100 .*100",                        "10W 110R"},
         {"c*100 .*100",                        "2C 110R"},
+        {"x*4 .*20",                           ""},             /* listed after its last bad call */
+        {"x*2 y*2 .*10",                       "3C 14R"},       /* rare calls go on failing */
         {"a.*100 .*100",                       "21W 209R"},     /* flapping */
         {"1.2.*50",                            "21W"},
         {"a*11 .*10 a*11 .*12 a*11 .*20",      "10W 21R 31W 75R"},
