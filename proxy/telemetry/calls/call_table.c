@@ -270,7 +270,7 @@ void call_table_count(uint64_t n[COUNTERS], const struct record *r)
         n[COUNTER_BROKEN] += result == CALL_REFUSED && r->is_inbound && looks_broken(r);
     }
     n[COUNTER_PLAINTEXT] += was_plaintext(r);
-    if (r->tries > 1 && !r->is_inbound)
+    if (r->tries > 1)
         n[COUNTER_RETRIES] += r->tries - 1;
     if (!r->is_request) {
         n[COUNTER_CONNECTIONS]++;

@@ -111,7 +111,7 @@ static void on_paths(void *arg, const struct node *answer)
 static void on_own_answer(void *arg, const struct node *answer)
 {
     const struct str shown =
-        STR("service host reporter version requests failed refused "
+        STR("service host reporter version requests failed refused retries retried "
             "clientErrors sumMs latency status byAddress isPlain ageMs estimated");
     struct node *own;
     struct arena a;

@@ -463,7 +463,7 @@ TEST(rows_say_which_calls_the_other_end_counts_differently)
     a = ask(r, EDGES, NULL);
     CHECK_INT(total(a, "refused"), 3);
     CHECK_INT(total(a, "broken"), 2);
-    CHECK_INT(total(a, "retries"), 3);
+    CHECK_INT(total(a, "retries"), 4);
     rig_free(r);
 }
 
