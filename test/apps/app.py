@@ -9,7 +9,7 @@
 
 HTTP: /status/503   /delay/1.5   /bytes/100000   /chunked/5   /close (ends without an answer)   /fail/N (503 while a count of
 N lasts)   /at/NAME/PATH (PATH, if the program has this NAME)   anything else: what was asked, as JSON.
-/echo accepts an upgrade, and then sends every byte back.
+/close/N ends only every Nth request so. /echo accepts an upgrade, and then sends every byte back.
 ALWAYS=/status/500 answers every request as that path. BIND is the address (default: all, both families).
 """
 
@@ -92,7 +92,7 @@ class Handler(BaseHTTPRequestHandler):
             return self.answer(503, f"failure {seen}\n".encode(), "text/plain")
         elif word == "echo" and self.headers.get("Upgrade"):
             return self.echo()
-        elif word == "close":
+        elif word == "close" and seen % int(value or 1) == 0:
             self.close_connection = True
             return self.connection.shutdown(socket.SHUT_RDWR)
         told = {"app": NAME, "method": self.command, "path": self.path, "host": self.headers.get("Host"),

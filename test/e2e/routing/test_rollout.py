@@ -1,5 +1,6 @@
 """weft rollout, with two versions under load. step_test.c has the statistics, and plan_test.c the forms of routes."""
 
+import contextlib
 import json
 import signal
 
@@ -30,6 +31,17 @@ kind: Service
 metadata: {name: web-v0, annotations: {weft/created-by: rollout}}
 spec: {selector: {app: web, version: v0}, ports: [{name: http, port: 8080}]}
 """
+STICKY = HTTP_ROUTE.split("---")[1]
+TWO_RULES = """
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: web}
+spec:
+  hosts: [web]
+  http:
+  - {name: reports, match: [{name: slow, uri: {prefix: /delay}}], route: [{destination: {host: web}}]}
+  - route: [{destination: {host: web}}]
+"""
 
 
 @pytest.fixture(scope="module")
@@ -51,6 +63,8 @@ def m(mesh):
     yield mesh
     mesh.delete("httproute", "web")
     mesh.clear()
+    for name in ("web-v1", "web-v2"):
+        mesh.delete("svc", name)
 
 
 def rollout(m, *flags, url=WEB):
@@ -66,6 +80,16 @@ def serving(m):
 
 def notes(m):
     return [note for note in m.api("GET", "/v1/status")[1]["notes"] if "rollout" in note]
+
+
+@contextlib.contextmanager
+def without_v1(m):
+    assert m.control.weft("host", "drain", "one", "--force").returncode == 0
+    try:
+        yield
+    finally:
+        assert m.control.weft("host", "undrain", "one").returncode == 0
+        wait_until("it is back", lambda: "withdrawn" not in str(m.api("GET", "/v1/services/default/web")[1]["endpoints"]))
 
 
 def start(m):
@@ -110,6 +134,46 @@ def test_an_editors_failing_version_of_an_httproute_is_taken_back_by_the_api(m):
 def test_a_version_that_only_redirects_is_taken_back(m):
     done = rollout(m, *SHORT, url=WEB + "at/v2/status/302")
     assert done.returncode == 11 and "v2 rejects or redirects" in done.stderr, done.stdout + done.stderr
+
+
+def test_a_version_that_drops_connections_is_taken_back_although_retries_hide_it(m):
+    done = rollout(m, *SHORT, "--each", "10s", "--min-calls", "200", url=WEB + "at/v2/close/10")
+    assert done.returncode == 11 and "v2 drops the connection" in done.stderr, done.stdout + done.stderr
+    assert "100%" not in done.stdout
+
+
+def test_only_the_calls_of_the_named_rule_are_judged(m):
+    m.apply(TWO_RULES)
+    assert m.control.weft("rollout", "web", "--hold", "v1").returncode == 0
+    other = m["shop"].load(WEB + "status/500", threads=1)
+    done = rollout(m, *SHORT, "--steps", "50", "--route", "reports", "-o", "json", url=WEB + "delay/0.01")
+    other.stop()
+    assert done.returncode == 0, done.stdout + done.stderr
+    old = json.loads(done.stdout)["steps"][0]["from"]
+    assert old["calls"] > 0 and old["failed"] == 0
+
+
+def test_the_rule_of_a_team_stays_as_it_was_applied(m):
+    m.apply(STICKY)
+    assert m.control.weft("rollout", "web", "--hold", "v2").returncode == 0
+    done = m.apply(STICKY)
+    assert "unchanged" in done.stdout and not done.stderr
+    assert serving(m) == {"v2"} and "sid=" in m["shop"].http(WEB).headers["set-cookie"]
+
+
+def test_an_edit_of_a_rule_that_versions_have_copied_is_named_and_copied_again(m):
+    def hold():
+        assert m.control.weft("rollout", "web", "--hold", "v2").returncode == 0
+        return m["shop"].http(WEB).headers.get("set-cookie", "")
+
+    m.apply(HTTP_ROUTE)
+    assert "sid=" in hold() and not m.apply(STICKY).stderr
+    assert "Service web-v2" in m.apply(STICKY.replace("sid", "uid")).stderr
+    assert "uid=" in hold()
+    refused = m.apply_raw(STICKY.replace("loadBalancer", "tls: {mode: SIMPLE}, loadBalancer"))
+    assert refused.returncode == 4 and "Service web-v2" in refused.stderr
+    assert "Service web-v2" in m.control.weft("delete", "dr", "sticky").stderr
+    assert not hold()
 
 
 def test_a_reader_of_its_own_namespaces_gets_only_the_counts_of_its_services(m):
@@ -176,6 +240,37 @@ def test_a_version_that_loses_its_instance_is_taken_back(m):
     assert m.control.weft("host", "undrain", "two").returncode == 0
     wait_until("it is back", lambda: m.control.weft("rollout", "web", "--hold", "v2").returncode == 0)
     assert process.stop() == 10 and not notes(m)
+
+
+def test_a_take_back_waits_for_the_old_version(m):
+    process = start(m)
+    assert m.control.weft("rollout", "web", "--hold", "v2").returncode == 5
+    with without_v1(m):
+        assert process.stop() == 4 and "v1 has no healthy instance" in process.text()
+        done = m.control.weft("rollout", "web", "--abort")
+        assert done.returncode == 4 and "--hold v2" in done.stderr
+        wait_until("the status says why", lambda: "--hold v2" in m.control.weft("status").stdout)
+        assert len(m.api("GET", ROUTE)[1]["spec"]["http"][0]["route"]) == 2
+    wait_until("the server takes it back", lambda: serving(m) == {"v1"})
+    assert not m.api("GET", "/v1/status")[1]["problems"]
+
+
+def test_without_the_old_version_a_hold_of_the_new_one_ends_the_rollout(m):
+    process = start(m)
+    with without_v1(m):
+        assert m.control.weft("rollout", "web", "--hold", "v2").returncode == 0
+        wait_until("the command ends", lambda: not process.alive())
+    assert process.stop() == 5 and serving(m) == {"v2"} and not notes(m)
+
+
+def test_a_step_names_the_loss_of_the_old_version_and_the_rollout_goes_on(m):
+    drain = f"[ $WEFT_PERCENT = 100 ] || {binary()} host drain one --force"
+    try:
+        done = rollout(m, *SHORT, "--check", drain)
+    finally:
+        with without_v1(m):
+            pass
+    assert done.returncode == 0 and "v1 has no healthy instance   good" in done.stdout, done.stdout + done.stderr
 
 
 def test_a_second_rollout_is_refused_and_the_first_stops_at_a_change(m):

@@ -160,7 +160,7 @@ static const struct flag flags[] = {
     {"min-calls", 0, FLAG_TEXT, "N", "The calls that it needs to pass a step (default 100)."},
     {"check", 0, FLAG_TEXT, "COMMAND",
      "A shell command that must succeed at the end of each step. It gets $WEFT_PERCENT."},
-    {"route", 0, FLAG_TEXT, "NAME", "Change only the route or the rule with this name."},
+    {"route", 0, FLAG_TEXT, "NAME", "Change and judge only the route or rule with this name."},
     {"hold", 0, FLAG_TEXT, "VERSION", "Send all calls to this version at once."},
     {"abort", 0, FLAG_SWITCH, NULL, "Take back the rollout that is running."},
     GET_NAMESPACE_FLAG,
@@ -178,7 +178,10 @@ static const struct command command = {
     "times --each. If the command is killed, the server takes the step back.\n\n"
     "The exit code is 0 if all steps have passed, and 5 if somebody else has changed a route. The "
     "rollout was taken back with 11 (failures or latency), 10 (no healthy instance), 9 (--check), "
-    "8 (it could not be judged) and 1 (interrupted).\n\n"
+    "8 (it could not be judged) and 1 (interrupted). While only the new version has a healthy "
+    "instance, a take-back waits for the old one, and the code is 4; --hold then keeps the new "
+    "one. Failures that both versions have count against neither, but if both fail most calls, "
+    "the step cannot be judged.\n\n"
     "  weft rollout web --hold v1\n"
     "  weft rollout web --from v1 --to v2\n"
     "  weft rollout web --from v1 --to v2 --steps 10,50,100 --each 2m --max-p95 300ms\n"

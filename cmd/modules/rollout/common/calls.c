@@ -42,6 +42,12 @@ int rollout_ask(struct rollout *x, struct call *c, const char *method, struct st
     return code;
 }
 
+int rollout_ask_service(struct rollout *x, struct call *c)
+{
+    return rollout_ask(x, c, "GET", arena_printf(&c->arena, "/v1/services/%.*s", STR_ARG(x->label)),
+                       NULL);
+}
+
 struct str rollout_path(struct arena *a, const struct node *document)
 {
     return arena_printf(
@@ -116,6 +122,26 @@ int rollout_write(struct rollout *x, const struct node *routes, struct str messa
     tree_set_number(a, x->result, "revision", (uint64_t)x->revision);
     tree_set(a, x->result, "state", STR("stopped"));
     return -1;
+}
+
+int rollout_require_way_back(struct rollout *x, const struct node *routes)
+{
+    struct arena *a = &x->call.arena;
+    struct node *due = node_copy(a, routes);
+    int code = rollout_ask_service(x, &x->call);
+    const struct str why = weights_why_kept(weights_parse(weights_annotation(due->first), a),
+                                            node_path(x->call.root, "endpoints"), a);
+
+    if (code >= 0 || why.n == 0)
+        return code;
+    for (struct node *n = due->first; n; n = n->next) {
+        struct node *annotation = node_copy(a, weights_parse(weights_annotation(n), a));
+
+        tree_set_number(a, annotation, "seconds", 0);
+        weights_annotate(n, annotation, NULL, a);
+    }
+    code = rollout_write(x, due, STR("to be taken back when the old version returns"));
+    return code >= 0 ? code : tell_error(x->user, EXIT_REFUSED, "%.*s", STR_ARG(why));
 }
 
 int rollout_wait(struct rollout *x)

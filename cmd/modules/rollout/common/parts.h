@@ -39,11 +39,15 @@ struct str rollout_path(struct arena *a, const struct node *document);
 /* Without a `body`, the status 404 counts as success. */
 int rollout_ask(struct rollout *x, struct call *c, const char *method, struct str path,
                 const struct node *body);
+int rollout_ask_service(struct rollout *x, struct call *c);
 /* Fail with EXIT_CONFLICT if somebody else has changed one of the routes. */
 int rollout_check_routes(struct rollout *x, struct call *c);
 /* Store the routes with the documents that they need. */
 int rollout_write(struct rollout *x, const struct node *routes, struct str message);
-/* After that, wait for the hosts. */
+/* Call it before the step of these routes is taken back. If that has to wait, it leaves the step to
+ * the server, with a deadline that has passed, and fails with EXIT_REFUSED. */
+int rollout_require_way_back(struct rollout *x, const struct node *routes);
+/* After a write, wait for the hosts. */
 int rollout_wait(struct rollout *x);
 /* Write the final weights, wait for the hosts, and report them. It never returns -1. */
 int rollout_finish(struct rollout *x, const struct node *routes, const char *state, struct str why);

@@ -7,6 +7,7 @@ struct rule {
     const struct route_form *form;
     const struct node *route, *node;
     struct node *list; /* its destinations */
+    size_t index;
 };
 
 /* Returns the destinations that the rule has when the edit is taken back; NULL if it is left. */
@@ -66,7 +67,7 @@ static bool is_chosen(const struct plan *p, const struct rule *r)
     return false;
 }
 
-static void list_rule(struct plan *p, const struct rule *r, size_t index)
+static void list_rule(struct plan *p, const struct rule *r)
 {
     struct arena *a = p->versions.arena;
     struct node *item = node_new(a, NODE_MAP);
@@ -74,7 +75,7 @@ static void list_rule(struct plan *p, const struct rule *r, size_t index)
     tree_set(a, item, "kind", node_text(r->route, "kind"));
     tree_set(a, item, "namespace", node_text(r->route, "metadata.namespace"));
     tree_set(a, item, "name", node_text(r->route, "metadata.name"));
-    tree_set_number(a, item, "rule", index + 1);
+    tree_set_number(a, item, "rule", r->index + 1);
     tree_set(a, item, "weights", weights_describe(r->form, r->node, a));
     node_append(p->rules, item);
 }
@@ -87,7 +88,7 @@ static struct node *edit_route(struct plan *p, struct node *route, edit_fn *edit
     size_t index = 0;
 
     for (struct node *n = f ? node_first(route, f->rules) : NULL; n; n = n->next, index++) {
-        const struct rule r = {f, route, n, node_path(n, f->destinations)};
+        const struct rule r = {f, route, n, node_path(n, f->destinations), index};
         const struct node *first;
 
         if (!is_chosen(p, &r))
@@ -95,7 +96,7 @@ static struct node *edit_route(struct plan *p, struct node *route, edit_fn *edit
         first = edit(p, &r);
         if (first)
             node_append(records, weights_record(f, n, index, first, p->versions.arena));
-        list_rule(p, &r, index);
+        list_rule(p, &r);
     }
     return records;
 }
@@ -119,8 +120,26 @@ static struct node *edit_routes(struct plan *p, edit_fn *edit, const struct node
 
 static const struct node *keep_rule(struct plan *p, const struct rule *r)
 {
-    (void)p;
+    struct arena *a = p->versions.arena;
+    const struct str derived =
+        arena_printf(a, "%.*s.%.*s.%zu", STR_ARG(node_text(r->route, "metadata.namespace")),
+                     STR_ARG(node_text(r->route, "metadata.name")), r->index);
+
+    node_append(p->counted,
+                node_string(a, r->form->has_subsets ? node_text(r->node, "name") : derived));
+    p->has_delegate |= r->form->has_subsets && !node_first(r->route, "spec.hosts");
     return r->list;
+}
+
+/* The name of a match follows that of its rule, after a dot. */
+bool plan_has_rule(const struct plan *p, struct str counted)
+{
+    const struct node *n = p->counted->first;
+
+    while (n && !str_eq(counted, n->text) &&
+           !(str_starts(counted, n->text) && counted.p[n->text.n] == '.'))
+        n = n->next;
+    return n || p->has_delegate;
 }
 
 int plan_find(struct plan *p, struct node *routes, struct str name, struct err *err)
@@ -132,6 +151,7 @@ int plan_find(struct plan *p, struct node *routes, struct str name, struct err *
         require_mesh_route(v, routes);
     p->name = name;
     p->routes = node_new(a, NODE_LIST);
+    p->counted = node_new(a, NODE_LIST);
     p->rules = node_new(a, NODE_LIST);
     for (struct node *route = routes->first; route; route = route->next) {
         if (edit_route(p, route, keep_rule)->count > 0)

@@ -14,6 +14,8 @@ struct plan {
     struct versions versions;
     struct node *routes; /* a list */
     struct str name, from, to;
+    struct node *counted; /* a list: the names under which callers count the calls of the rules */
+    bool has_delegate;    /* whose rules are counted under other names */
     /* Of the latest edit. */
     unsigned percent;
     bool is_final;
@@ -25,6 +27,8 @@ struct plan {
 /* `routes` is a list of all routes. Without a `name` of a route or rule, it gets one for the calls
  * within the mesh if it has none. */
 int plan_find(struct plan *p, struct node *routes, struct str name, struct err *err) MUST_USE;
+/* May a call that is counted under this name of a route have taken one of the rules? */
+bool plan_has_rule(const struct plan *p, struct str counted);
 struct node *plan_hold(struct plan *p, struct str version);
 int plan_start(struct plan *p, struct str from, struct str to, struct err *err) MUST_USE;
 /* With 0, the rules have their first weights. Without `annotation`, the weights are final. */

@@ -15,10 +15,18 @@ static int list_documents(struct call *c, const char *plural, struct str ns, str
     return code;
 }
 
-/* Return the service whose rollout has this route, or an empty text. */
+/* Return the service whose rollout has this route, or an empty text. A hold of the new version ends
+ * a rollout that cannot be taken back. */
 static struct str rolling_service(struct rollout *x, const struct node *route)
 {
-    return node_text(weights_parse(weights_annotation(route), &x->call.arena), "service");
+    struct arena *a = &x->call.arena;
+    const struct node *annotation = weights_parse(weights_annotation(route), a);
+    const struct str service = node_text(annotation, "service");
+
+    if (str_eq(service, x->label) && str_eq(node_text(annotation, "to"), x->options.hold) &&
+        weights_why_kept(annotation, node_path(x->plan.versions.service, "endpoints"), a).n)
+        return STR_NONE;
+    return service;
 }
 
 static int leave_unchanged(struct rollout *x, struct str why)
@@ -31,16 +39,19 @@ static int leave_unchanged(struct rollout *x, struct str why)
 static int abort_rollout(struct rollout *x, struct node *routes)
 {
     struct arena *a = &x->call.arena;
+    int code;
 
     for (struct node *n = routes->first; n; n = n->next) {
-        if (str_eq(rolling_service(x, n), x->label))
-            weights_restore(n, a);
-        else
+        if (!str_eq(rolling_service(x, n), x->label))
             tree_remove(n);
     }
-    if (routes->count > 0)
-        return rollout_finish(x, routes, "taken back", STR("aborted"));
-    return leave_unchanged(x, arena_printf(a, "no rollout of %.*s is running", STR_ARG(x->label)));
+    if (routes->count == 0)
+        return leave_unchanged(x,
+                               arena_printf(a, "no rollout of %.*s is running", STR_ARG(x->label)));
+    code = rollout_require_way_back(x, routes);
+    for (struct node *n = routes->first; n && code < 0; n = n->next)
+        weights_restore(n, a);
+    return code < 0 ? rollout_finish(x, routes, "taken back", STR("aborted")) : code;
 }
 
 /* A port without a protocol is detected, and may have requests. */
@@ -104,6 +115,13 @@ static void delete_left_overs(struct rollout *x, const struct node *list)
     }
 }
 
+static void renew_documents(struct rollout *x)
+{
+    delete_left_overs(x, x->plan.versions.all_rules);
+    delete_left_overs(x, x->plan.versions.all_services);
+    versions_renew_copies(&x->plan.versions);
+}
+
 static int start(struct rollout *x, struct node *routes)
 {
     const struct rollout_options *o = &x->options;
@@ -118,9 +136,11 @@ static int start(struct rollout *x, struct node *routes)
         code = require_healthy(x, o->hold.n ? o->hold : o->to);
     if (code >= 0)
         return code;
-    if (o->hold.n)
+    if (o->hold.n) {
+        renew_documents(x);
         return rollout_finish(x, plan_hold(&x->plan, o->hold), "held",
                               arena_printf(&x->call.arena, "calls go to %.*s", STR_ARG(o->hold)));
+    }
     if (plan_start(&x->plan, o->from, o->to, &err))
         return tell_failure(x->user, &err);
     if (!x->plan.has_other)
@@ -129,8 +149,7 @@ static int start(struct rollout *x, struct node *routes)
     code = require_healthy(x, o->from);
     if (code >= 0)
         return code;
-    delete_left_overs(x, x->plan.versions.all_rules);
-    delete_left_overs(x, x->plan.versions.all_services);
+    renew_documents(x);
     return rollout_run_steps(x);
 }
 

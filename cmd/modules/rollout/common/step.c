@@ -6,7 +6,7 @@
 
 #define CLEAR         CALL_EVIDENCE_CLEAR
 #define BRIEF_MS      3000 /* failures within this time may be those of a start */
-#define LEAST_4XX     0.1
+#define LEAST_SHARE   0.05 /* see judge_share() */
 #define ABOVE_P95     0.05
 #define LEAST_TAIL_MS 100u     /* a busy machine delays some calls that long */
 #define KNOWN_CALLS   1000000u /* of a baseline that is no estimate */
@@ -84,8 +84,7 @@ static enum step_verdict judge_errors(const struct step *s, const struct step_li
 {
     const struct call_counts *new = &s->calls.new[end], *old = step_baseline(s, end);
     const uint64_t calls = new->n[COUNTER_CALLS], failed = new->n[COUNTER_FAILED];
-    const struct call_baseline usual = {step_share(old, COUNTER_FAILED), old->n[COUNTER_CALLS]},
-                               usual_4xx = {step_share(old, COUNTER_CLIENT_ERRORS), usual.calls};
+    const struct call_baseline usual = {step_share(old, COUNTER_FAILED), old->n[COUNTER_CALLS]};
     /* Without a baseline the limit is absolute. */
     const struct call_baseline known = usual.calls ? usual : (struct call_baseline){0, KNOWN_CALLS};
     const double enough = is_last(s, l) ? CLEAR : 2 * CLEAR;
@@ -94,11 +93,24 @@ static enum step_verdict judge_errors(const struct step *s, const struct step_li
     if (failed >= CALLS_FEW && !is_brief &&
         call_compare_errors_by(failed, calls, known, l->max_failures) >= enough)
         return STEP_FAILS;
-    if (s->counted_ms >= l->each_ms && call_compare_errors(new->n[COUNTER_CLIENT_ERRORS], calls,
-                                                           usual_4xx, LEAST_4XX) >= 2 * CLEAR)
-        return STEP_REJECTS;
     return step_share(new, COUNTER_FAILED) > usual.share + l->max_failures ? STEP_UNDECIDED
                                                                            : STEP_GOOD;
+}
+
+/* Judge what also happens to a good version, and so counts only from a larger share on: clients
+ * make mistakes, and an application may close an idle connection just when a call is sent. */
+static enum step_verdict judge_share(const struct step *s, const struct step_limits *l,
+                                     enum step_end end, enum counter which, enum step_verdict bad)
+{
+    const struct call_counts *new = &s->calls.new[end], *old = step_baseline(s, end);
+    const struct call_baseline usual = {step_share(old, which), old->n[COUNTER_CALLS]};
+    const double share = step_share(new, which), least = fmax(LEAST_SHARE, l->max_failures);
+
+    if (s->counted_ms >= l->each_ms && share >= least &&
+        call_compare_errors(MIN(new->n[which], new->n[COUNTER_CALLS]), new->n[COUNTER_CALLS], usual,
+                            least / 2) >= (is_last(s, l) ? CLEAR : 2 * CLEAR))
+        return bad;
+    return share > 2 * usual.share + least / 2 ? STEP_UNDECIDED : STEP_GOOD;
 }
 
 /* The evidence that these calls are too slow. Without a limit, either most of them take `factor`
@@ -160,12 +172,16 @@ enum step_verdict step_judge(const struct step *s, const struct step_limits *l, 
     bool has_doubt = false;
 
     for (*end = 0; *end < STEP_ENDS; ++*end) {
-        const enum step_verdict errors = judge_errors(s, l, *end),
-                                latency = judge_latency(s, l, *end);
+        const enum step_verdict all[] = {
+            judge_errors(s, l, *end), judge_share(s, l, *end, COUNTER_CLIENT_ERRORS, STEP_REJECTS),
+            *end == STEP_SOURCE ? STEP_GOOD : judge_share(s, l, *end, COUNTER_RETRIES, STEP_DROPS),
+            judge_latency(s, l, *end)};
 
-        if (errors > STEP_GOOD || latency > STEP_GOOD)
-            return errors > STEP_GOOD ? errors : latency;
-        has_doubt |= errors == STEP_UNDECIDED || latency == STEP_UNDECIDED;
+        for (size_t i = 0; i < COUNT(all); i++) {
+            if (all[i] > STEP_GOOD)
+                return all[i];
+            has_doubt |= all[i] == STEP_UNDECIDED;
+        }
     }
     *end = new[STEP_DESTINATION].n[COUNTER_CALLS] > new[STEP_SOURCE].n[COUNTER_CALLS]
                ? STEP_DESTINATION

@@ -43,6 +43,7 @@ enum step_verdict {
     STEP_GOOD,
     STEP_FAILS,
     STEP_REJECTS, /* with a status of 4xx, or a redirect */
+    STEP_DROPS,   /* connections, and its agent repeats the calls */
     STEP_SLOW,
     /* With these, the step could not be judged in its longest time. */
     STEP_FEW_CALLS,

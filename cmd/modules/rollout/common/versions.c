@@ -7,7 +7,6 @@
 
 #define NAME_BYTES   56u /* leaves room for a number in a DNS label */
 #define CREATOR_PATH "metadata.annotations." CREATOR_ANNOTATION
-#define CREATOR      "rollout"
 
 static struct str namespace_of(const struct node *document)
 {
@@ -181,7 +180,22 @@ void versions_take_changes(struct versions *v, struct node *list)
     v->changed = (struct map){0};
 }
 
-static struct node *add_service(struct versions *v, const struct node *like, struct str version)
+static bool is_created(const struct node *document)
+{
+    return str_starts(node_text(document, CREATOR_PATH), STR(CREATOR));
+}
+
+/* Return the host whose DestinationRules this Service gets, or an empty text. */
+static struct str origin_of(const struct node *service)
+{
+    const struct str creator = node_text(service, CREATOR_PATH);
+
+    return str_starts(creator, STR(CREATOR_FOR)) ? str_sub(creator, strlen(CREATOR_FOR), creator.n)
+                                                 : STR_NONE;
+}
+
+static struct node *add_service(struct versions *v, const struct node *like, struct str host,
+                                struct str version)
 {
     struct arena *a = v->arena;
     struct node *s = versions_new_document(
@@ -202,7 +216,9 @@ static struct node *add_service(struct versions *v, const struct node *like, str
             tree_set_number(a, port, "targetPort", node_uint(n, "targetPort"));
         tree_set(a, port, "appProtocol", arena_lower(a, node_text(n, "protocol")));
     }
-    tree_set(a, s, CREATOR_PATH, STR(CREATOR));
+    tree_set(a, s, CREATOR_PATH,
+             origin_of(like).n ? node_text(like, CREATOR_PATH)
+                               : arena_printf(a, CREATOR_FOR "%.*s", STR_ARG(host)));
     node_append(v->all_services, s);
     map_put(&v->services, versions_fqdn(v, node_text(s, "metadata.name"), s), s);
     note_change(v, s);
@@ -224,11 +240,74 @@ static struct node *add_rule(struct versions *v, struct str ns, struct str name,
     return rule;
 }
 
-/* A new Service gets the DestinationRules of the one that it replaces, which may require TLS. */
+bool versions_agree(const struct node *a, const struct node *b, const char *path)
+{
+    a = node_path(a, path);
+    b = node_path(b, path);
+    return a && b ? node_eq(a, b) : a == b;
+}
+
+/* Return the first rule from `r` on that is for this host, and for the same callers as `like`. */
+static struct node *next_alike(const struct versions *v, struct node *r, struct str host,
+                               const struct node *like)
+{
+    while (r &&
+           !(str_eq(host_of_rule(v, r), host) && versions_agree(r, like, "metadata.namespace") &&
+             versions_agree(r, like, "spec.exportTo") &&
+             versions_agree(r, like, "spec.workloadSelector")))
+        r = r->next;
+    return r;
+}
+
+/* Return the one of those that rollouts write. The others belong to whoever applies them. */
+static struct node *created_alike(struct versions *v, struct str host, const struct node *like,
+                                  struct str name)
+{
+    struct node *r = v->all_rules->first;
+
+    while ((r = next_alike(v, r, host, like)) && !is_created(r))
+        r = r->next;
+    if (r)
+        return r;
+    r = add_rule(v, namespace_of(like), name, host, like);
+    tree_remove(node_path(r, "spec.subsets"));
+    tree_remove(node_path(r, "spec.trafficPolicy"));
+    return r;
+}
+
+/* Return the first of those that has a traffic policy, or NULL. */
+static const struct node *find_policy(const struct versions *v, struct str host,
+                                      const struct node *like)
+{
+    struct node *r = v->all_rules->first;
+
+    while ((r = next_alike(v, r, host, like)) && !node_path(r, "spec.trafficPolicy"))
+        r = r->next;
+    return r;
+}
+
+/* A Service gets the traffic policies of the one that it replaces, which may require TLS. */
+static void copy_policies(struct versions *v, const struct node *service)
+{
+    const struct str name = node_text(service, "metadata.name"), origin = origin_of(service);
+
+    for (const struct node *r = v->all_rules->first; r; r = r->next) {
+        struct node *copy;
+
+        if (!str_eq(host_of_rule(v, r), origin) || find_policy(v, origin, r) != r)
+            continue;
+        copy = created_alike(v, versions_fqdn(v, name, service), r, name);
+        if (versions_agree(copy, r, "spec.trafficPolicy"))
+            continue;
+        tree_put(node_path(copy, "spec"), STR("trafficPolicy"),
+                 node_copy(v->arena, node_path(r, "spec.trafficPolicy")));
+        note_change(v, copy);
+    }
+}
+
 static const struct node *service_for(struct versions *v, struct str host, struct str version)
 {
     const struct node *like = map_get(&v->services, host), *s;
-    struct str name;
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(&v->services, &i));) {
@@ -236,13 +315,8 @@ static const struct node *service_for(struct versions *v, struct str host, struc
             return e->value;
     }
     s = add_service(v, like ? like : find_named(v->all_services->first, "metadata.name", v->name),
-                    version);
-    name = node_text(s, "metadata.name");
-    for (const struct node *r = v->all_rules->first; r; r = r->next) {
-        if (str_eq(host_of_rule(v, r), host) && node_path(r, "spec.trafficPolicy"))
-            tree_remove(node_path(add_rule(v, namespace_of(r), name, versions_fqdn(v, name, s), r),
-                                  "spec.subsets"));
-    }
+                    host, version);
+    copy_policies(v, s);
     return s;
 }
 
@@ -284,8 +358,20 @@ bool versions_is_left_over(const struct versions *v, const struct node *document
         node_text(document, node_path(document, "spec.host") ? "spec.host" : "metadata.name");
     const struct node *s = map_get(&v->services, versions_fqdn(v, host, document));
 
-    return str_eq(node_text(document, CREATOR_PATH), STR(CREATOR)) &&
-           is_unused(v, node_text(s, "metadata.name"), node_text(s, "spec.selector.version"));
+    return is_created(document) &&
+           (is_unused(v, node_text(s, "metadata.name"), node_text(s, "spec.selector.version")) ||
+            (node_path(document, "spec.trafficPolicy") && str_eq(origin_of(s), v->fqdn) &&
+             !find_policy(v, v->fqdn, document)));
+}
+
+void versions_renew_copies(struct versions *v)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&v->services, &i));) {
+        if (!versions_is_left_over(v, e->value))
+            copy_policies(v, e->value);
+    }
 }
 
 static void drop_unused_subsets(const struct versions *v, const struct node *rule)
@@ -296,34 +382,30 @@ static void drop_unused_subsets(const struct versions *v, const struct node *rul
     }
 }
 
-/* Callers take the subsets from the rules of one namespace, so each namespace needs it. */
+/* Callers take the subsets from all rules that are for them, so each such group needs it. */
 static void require_subset(struct versions *v, const struct node *subset)
 {
     const struct str name = node_text(subset, "name");
-    struct map has = {0};
 
     require_own_rule(v);
     map_put(&v->named, name, v);
     for (const struct node *r = v->all_rules->first; r; r = r->next) {
-        if (str_eq(host_of_rule(v, r), v->fqdn) && !node_path(r, "spec.workloadSelector") &&
-            find_named(node_first(r, "spec.subsets"), "name", name))
-            map_put(&has, namespace_of(r), v);
-    }
-    for (struct node *r = v->all_rules->first; r; r = r->next) {
-        const bool is_for_some = node_path(r, "spec.workloadSelector") != NULL;
+        struct node *own = v->all_rules->first;
 
-        if (!str_eq(host_of_rule(v, r), v->fqdn) ||
-            (is_for_some ? find_named(node_first(r, "spec.subsets"), "name", name)
-                         : map_get(&has, namespace_of(r))))
+        if (!str_eq(host_of_rule(v, r), v->fqdn))
             continue;
-        if (str_eq(node_text(r, CREATOR_PATH), STR(CREATOR)))
-            drop_unused_subsets(v, r);
-        node_append(tree_make(v->arena, r, "spec.subsets", NODE_LIST), node_copy(v->arena, subset));
-        note_change(v, r);
-        if (!is_for_some)
-            map_put(&has, namespace_of(r), v);
+        while ((own = next_alike(v, own, v->fqdn, r)) &&
+               !find_named(node_first(own, "spec.subsets"), "name", name))
+            own = own->next;
+        if (own)
+            continue;
+        own =
+            created_alike(v, v->fqdn, r, arena_printf(v->arena, "%.*s-subsets", STR_ARG(v->name)));
+        drop_unused_subsets(v, own);
+        node_append(tree_make(v->arena, own, "spec.subsets", NODE_LIST),
+                    node_copy(v->arena, subset));
+        note_change(v, own);
     }
-    map_done(&has);
 }
 
 static const struct node *subset_for(struct versions *v, struct str name, struct str version)

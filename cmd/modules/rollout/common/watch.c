@@ -19,6 +19,7 @@ struct watch {
     int64_t start_ms;     /* of the counting */
     int64_t passed_ms;    /* when its calls were found good; 0: not yet */
     bool is_estimated;
+    bool lacks_old;    /* the old version has no healthy instance */
     struct str reason; /* to take the rollout back */
 };
 
@@ -47,6 +48,15 @@ static void add_row(const struct rollout *x, struct watch *w, const struct node 
         node_is_true(row, "byAddress") || node_is_true(row, "isPlain") ||
         node_uint(row, "ageMs") > (uint64_t)(clock_running_ms() - w->start_ms))
         return;
+    /* Only callers know the route, and rows without details lack it. So with --route, the tries
+     * that callers have repeated stand in for the errors that destinations have seen. */
+    if (x->options.route.n) {
+        if (end == STEP_DESTINATION ||
+            (node_path(row, "endpoint") && !plan_has_rule(&x->plan, node_text(row, "route"))))
+            return;
+        counts->n[COUNTER_CALLS] += node_uint(row, "retried");
+        counts->n[COUNTER_FAILED] += node_uint(row, "retried");
+    }
     w->is_estimated |= node_is_true(row, "estimated");
     call_json_add(counts, row);
     if (status / 100 == 3 && status != 304) /* a redirect does not serve the call either */
@@ -85,12 +95,13 @@ static int count_name(struct rollout *x, struct watch *w, struct str name, struc
 static int count_calls(struct rollout *x, struct watch *w, struct step_calls *out)
 {
     struct call *c = &w->call;
-    int code = rollout_ask(x, c, "GET",
-                           arena_printf(&c->arena, "/v1/services/%.*s", STR_ARG(x->label)), NULL);
+    int code = rollout_ask_service(x, c);
     const struct node *n =
         rollout_next_healthy(node_first(c->root, "endpoints.workloads"), x->options.to);
     const struct map_entry *e;
 
+    w->lacks_old = code < 0 && weights_health(node_path(c->root, "endpoints"), x->options.from) <
+                                   VERSION_HEALTHY;
     if (code < 0 && !n) {
         w->reason = arena_printf(&x->call.arena, "%.*s has no healthy instance any more",
                                  STR_ARG(x->options.to));
@@ -139,11 +150,13 @@ static struct str describe_calls(struct arena *a, struct str version, const stru
 static struct str describe_step(const struct rollout *x, struct watch *w)
 {
     struct arena *a = &w->call.arena;
+    const struct str old =
+        w->lacks_old ? arena_printf(a, "%.*s has no healthy instance", STR_ARG(x->options.from))
+                     : describe_calls(a, x->options.from, &w->step.calls.old[w->end]);
 
     return arena_printf(a, "%3u%%  %.*s   %.*s%s", w->step.percent,
                         STR_ARG(describe_calls(a, x->options.to, &w->step.calls.new[w->end])),
-                        STR_ARG(describe_calls(a, x->options.from, &w->step.calls.old[w->end])),
-                        w->is_estimated ? "   estimated" : "");
+                        STR_ARG(old), w->is_estimated ? "   estimated" : "");
 }
 
 static void add_calls(struct arena *a, struct node *to, const struct call_counts *c)
@@ -171,15 +184,19 @@ static struct str explain(struct rollout *x, const struct watch *w, enum step_ve
                              *old = step_baseline(&w->step, w->end);
     const struct str to = x->options.to, from = x->options.from;
     const char *when = old == &w->step.past[w->end] ? "before this step " : "";
-    const enum counter errors = verdict == STEP_FAILS ? COUNTER_FAILED : COUNTER_CLIENT_ERRORS;
+    static const struct {
+        enum counter which;
+        const char *verb, *command;
+    } errors[] = {[STEP_FAILS] = {COUNTER_FAILED, "fails", "failures"},
+                  [STEP_REJECTS] = {COUNTER_CLIENT_ERRORS, "rejects or redirects", "top"},
+                  [STEP_DROPS] = {COUNTER_RETRIES, "drops the connection in", "tap"}};
     struct arena *a = &x->call.arena;
 
-    if (verdict == STEP_FAILS || verdict == STEP_REJECTS)
+    if (verdict < STEP_SLOW)
         return arena_printf(a, "%.*s %s %.1f%% of calls, and %s%.*s %.1f%%; see weft %s",
-                            STR_ARG(to), verdict == STEP_FAILS ? "fails" : "rejects or redirects",
-                            100 * step_share(new, errors), when, STR_ARG(from),
-                            100 * step_share(old, errors),
-                            verdict == STEP_FAILS ? "failures" : "top");
+                            STR_ARG(to), errors[verdict].verb,
+                            100 * step_share(new, errors[verdict].which), when, STR_ARG(from),
+                            100 * step_share(old, errors[verdict].which), errors[verdict].command);
     if (verdict == STEP_SLOW && x->options.limits.max_p95_ms)
         return arena_printf(a, "the 95th percentile of %.*s is above %u ms", STR_ARG(to),
                             x->options.limits.max_p95_ms);
@@ -301,7 +318,7 @@ static int pass_step(struct rollout *x, struct watch *w, unsigned percent)
 {
     int code = run_step(x, w, percent);
 
-    if (code != EXIT_CALLS_FAIL || percent <= EVEN_PERCENT)
+    if (code != EXIT_CALLS_FAIL || percent <= EVEN_PERCENT || w->lacks_old)
         return code;
     tell(x->user, TELL_RESULT, "going back to %u%%, to see whether %.*s does better", EVEN_PERCENT,
          STR_ARG(x->options.from));
@@ -312,9 +329,11 @@ static int pass_step(struct rollout *x, struct watch *w, unsigned percent)
 static int take_back(struct rollout *x, struct str reason, int code)
 {
     struct arena *a = &x->call.arena;
-    const int failure = rollout_write(x, plan_step(&x->plan, 0, NULL),
-                                      arena_printf(a, "taken back: %.*s", STR_ARG(reason)));
+    int failure = rollout_require_way_back(x, x->routes);
 
+    if (failure < 0)
+        failure = rollout_write(x, plan_step(&x->plan, 0, NULL),
+                                arena_printf(a, "taken back: %.*s", STR_ARG(reason)));
     tree_set(a, x->result, "reason", reason);
     if (failure >= 0)
         return tell_error(x->user, failure, "not taken back: %.*s", STR_ARG(reason));

@@ -86,7 +86,8 @@ void weights_annotate(struct node *document, const struct node *annotation, stru
     if (!annotation)
         return;
     whole = node_copy(a, annotation);
-    node_set(whole, STR("rules"), rules);
+    if (rules)
+        node_set(whole, STR("rules"), rules);
     buf_init(&text, SIZE_MAX);
     json_write(whole, 0, &text);
     tree_set(a, document, ANNOTATION_PATH, arena_str(a, buf_str(&text)));
@@ -106,6 +107,32 @@ const struct node *weights_parse(struct str annotation, struct arena *a)
     if (annotation.n == 0 || json_read(annotation, a, &root, &ignored))
         return NULL;
     return node_text(root, "service").n && node_path(root, "seconds") ? root : NULL;
+}
+
+enum version_health weights_health(const struct node *endpoints, struct str version)
+{
+    enum version_health best = VERSION_ABSENT;
+
+    for (const struct node *n = node_first(endpoints, "workloads"); n; n = n->next) {
+        if (str_eq(node_text(n, "labels.version"), version) && !node_path(n, "withdrawn"))
+            best = MAX(best, node_is_true(n, "lastResort") ? VERSION_LAST_RESORT : VERSION_HEALTHY);
+    }
+    return best;
+}
+
+struct str weights_why_kept(const struct node *annotation, const struct node *endpoints,
+                            struct arena *a)
+{
+    const struct str from = node_text(annotation, "from"), to = node_text(annotation, "to"),
+                     service = node_text(annotation, "service");
+
+    if (weights_health(endpoints, from) >= weights_health(endpoints, to))
+        return STR_NONE;
+    return arena_printf(a,
+                        "the rollout of %.*s is not taken back while %.*s has no healthy instance; "
+                        "start one, or keep %.*s with weft rollout %.*s --hold %.*s",
+                        STR_ARG(service), STR_ARG(from), STR_ARG(to), STR_ARG(service),
+                        STR_ARG(to));
 }
 
 /* The destinations beyond the first ones are those that the rollout has added. */

@@ -14,6 +14,8 @@
 
 #define ROLLOUT_ANNOTATION "weft/rollout"
 #define CREATOR_ANNOTATION "weft/created-by"
+#define CREATOR            "rollout"
+#define CREATOR_FOR        CREATOR " of " /* in a Service: the host whose rules it gets */
 #define ROUTE_FORMS        3u
 
 /* Where a kind of routes has its weights. */
@@ -37,11 +39,18 @@ void weights_split(const struct route_form *f, struct node *from, struct node *t
 /* Return the item of `rules` for a rule that had the destinations `first` before the rollout. */
 struct node *weights_record(const struct route_form *f, const struct node *rule, size_t index,
                             const struct node *first, struct arena *a);
-/* Give it the annotation with these `rules`, or with NULL none. */
+/* Give it the annotation, or with NULL none. `rules` are added to that unless they are NULL. */
 void weights_annotate(struct node *document, const struct node *annotation, struct node *rules,
                       struct arena *a);
 struct str weights_annotation(const struct node *document);
 /* Return the members of an annotation, or NULL if it is not one. */
 const struct node *weights_parse(struct str annotation, struct arena *a);
+/* The state of the best instance of a version among the `endpoints` of a service. */
+enum version_health { VERSION_ABSENT, VERSION_LAST_RESORT, VERSION_HEALTHY };
+enum version_health weights_health(const struct node *endpoints, struct str version);
+/* A step is not taken back while its old version is in a worse state than the new one. Return a
+ * sentence that says so, with the ways out, or an empty one. */
+struct str weights_why_kept(const struct node *annotation, const struct node *endpoints,
+                            struct arena *a);
 /* Remove the annotation, and restore the rules whose weights nobody has changed since. */
 void weights_restore(struct node *document, struct arena *a);

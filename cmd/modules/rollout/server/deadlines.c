@@ -6,6 +6,7 @@
 #include "cmd/server/session/hold.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/sync.h"
 #include "mesh/format/json.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -33,7 +34,31 @@ struct running {
     const struct revision_object *route;
     const struct node *annotation;
     int64_t deadline_ms; /* by the wall clock */
+    struct str why_kept;
 };
+
+/* Return them as the description of the service has them, or NULL. */
+static const struct node *find_endpoints(const struct catalog *c, struct str label, struct arena *a)
+{
+    struct node *endpoints = NULL;
+    struct err ignored; /* the server wrote it */
+    struct str ns;
+    struct buf text;
+
+    if (!str_cut(&label, '/', &ns))
+        return NULL;
+    buf_init(&text, SIZE_MAX);
+    for (size_t i = 0; i < c->service_count && text.n == 0; i++) {
+        const struct service *s = c->services[i];
+
+        if (str_eq(s->ns, ns) && str_eq(s->name, label))
+            catalog_write_workloads(s->workloads, s->workload_count, &text);
+    }
+    if (json_read(arena_str(a, buf_str(&text)), a, &endpoints, &ignored))
+        endpoints = NULL;
+    buf_done(&text);
+    return endpoints;
+}
 
 /* A revision that is no longer kept is long past. Nobody watches a step that a rollback or a revert
  * has brought back. */
@@ -61,6 +86,9 @@ static struct running *find_running(const struct server_state *s, struct arena *
             !str_eq(e.action, STR("rollback")))
             r.deadline_ms =
                 e.at_ms + (int64_t)MIN(node_uint(r.annotation, "seconds"), SECONDS_MAX) * 1000;
+        r.why_kept = weights_why_kept(
+            r.annotation,
+            find_endpoints(publish_catalog(s->publish), node_text(r.annotation, "service"), a), a);
         first = ARENA_NEW(a, struct running);
         *first = r;
     }
@@ -78,6 +106,10 @@ void deadlines_note(const struct api *api, const struct map *elsewhere, struct p
     for (const struct running *r = find_running(api->server, &a); r; r = r->next) {
         const struct str service = node_text(r->annotation, "service");
 
+        if (r->why_kept.n && r->deadline_ms <= loop_wall_ms(api->server->loop)) {
+            problems_add(p, PROBLEM_UNDO_FAILED, "%.*s", STR_ARG(r->why_kept));
+            continue;
+        }
         buf_clear(&time);
         time_format(&time, r->deadline_ms, false);
         problems_note(p,
@@ -154,7 +186,7 @@ static void run(struct task *t, unsigned notes)
     arena_init(&d->arena);
     for (const struct running *r = find_running(s, &d->arena); r; r = r->next) {
         next_ms = MIN(next_ms, r->deadline_ms);
-        if (r->deadline_ms <= now_ms && (due++ == d->turn || !chosen))
+        if (r->deadline_ms <= now_ms && r->why_kept.n == 0 && (due++ == d->turn || !chosen))
             chosen = r;
     }
     d->turn = d->turn + 1 < due ? d->turn + 1 : 0;
@@ -163,7 +195,7 @@ static void run(struct task *t, unsigned notes)
     if (chosen && !hold_is_possible(s)) /* else the hosts may have a later step */
         begin_undo(d, chosen);
     else if (next_ms < INT64_MAX)
-        timer_in(&d->timer, chosen ? SOON_MS : next_ms - now_ms);
+        timer_in(&d->timer, MAX(next_ms - now_ms, SOON_MS));
 }
 
 static void start_writing(void *arg)

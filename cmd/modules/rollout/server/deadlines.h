@@ -13,5 +13,5 @@ struct problems;
 
 void *deadlines_open(struct api *api, struct err *err);
 void deadlines_close(void *state);
-/* Add a note for each rollout. */
+/* Add a note for each rollout, or a problem if its take-back waits for the old version. */
 void deadlines_note(const struct api *api, const struct map *elsewhere, struct problems *p);

@@ -129,6 +129,26 @@ TEST(a_moved_rule_is_restored_and_weights_set_by_hand_stay)
     }
 }
 
+TEST(a_step_is_kept_while_its_old_version_is_in_a_worse_state)
+{
+    static const char *const states[] = {"withdrawn: sick", "lastResort: true", "name: well"};
+    struct arena a;
+
+    arena_init(&a);
+    for (size_t old = 0; old < COUNT(states); old++) {
+        for (size_t new = 0; new < COUNT(states); new ++) {
+            const struct str text = arena_printf(
+                &a, "{workloads: [{labels: {version: v1}, %s}, {labels: {version: v2}, %s}]}",
+                states[old], states[new]);
+
+            assert_int_equal(
+                weights_why_kept(parse("{from: v1, to: v2}", &a), parse(text.p, &a), &a).n > 0,
+                old < new);
+        }
+    }
+    arena_done(&a);
+}
+
 TEST(a_damaged_annotation_changes_only_weights)
 {
     static const char letters[] = "[]{},:\"019n-";

@@ -24,6 +24,8 @@ struct day {
     bool is_silent;
     unsigned outage_s; /* from the first minute on, all calls fail */
     unsigned each_s, max_p95_ms;
+    double usual_rejections;   /* of both versions */
+    double repeats;            /* the share that the new version's own agent sends again */
     enum step_verdict verdict; /* a bad one must come at the first step */
 };
 
@@ -42,8 +44,11 @@ static void add_call(const struct day *d, bool is_new, unsigned now_s, unsigned 
     const bool fails = uniform(rng) < d->failures + (is_new ? d->more_failures : 0) ||
                        (now_s > 60 && now_s <= 60 + d->outage_s) ||
                        (is_new && (*new_calls)++ < d->cold_failures && now_s <= PERIOD_S);
-    const bool rejects = !fails && is_new && uniform(rng) < d->rejections;
+    const bool rejects = (!fails && is_new && uniform(rng) < d->rejections) ||
+                         (d->usual_rejections > 0 && uniform(rng) < d->usual_rejections);
 
+    ends[STEP_DESTINATION].n[COUNTER_RETRIES] +=
+        is_new && d->repeats > 0 && uniform(rng) < d->repeats;
     for (enum step_end e = 0; e < STEP_ENDS; e++) {
         ends[e].n[COUNTER_CALLS]++;
         ends[e].n[COUNTER_FAILED] += fails && !(d->retries && e == STEP_SOURCE);
@@ -114,6 +119,9 @@ TEST(good_versions_are_promoted_on_untidy_days)
         {"its first calls fail", 20, 20, .cold_failures = 6, .verdict = STEP_GOOD},
         {"a slower machine", 10, 20, .slower = 1.5, .verdict = STEP_GOOD},
         {"the database is away", 10, 20, 0.002, .outage_s = 120, .verdict = STEP_GOOD},
+        {"it closes idle connections", 4, 20, .repeats = 0.01, .verdict = STEP_GOOD},
+        {"some calls get 404 anyway", 4, 20, .usual_rejections = 0.03, .verdict = STEP_GOOD},
+        {"many calls get 404 anyway", 4, 20, .usual_rejections = 0.2, .verdict = STEP_GOOD},
         {"short steps", 60, 20, 0.002, .cold = 10, .half_life_s = 5, .each_s = 30,
          .verdict = STEP_GOOD},
     };
@@ -130,6 +138,8 @@ TEST(bad_versions_are_taken_back_at_the_first_step)
         {"beside a fifth that fails anyway", 60, 20, 0.2, .more_failures = 0.1,
          .verdict = STEP_FAILS},
         {"it answers 404", 10, 20, .rejections = 0.5, .verdict = STEP_REJECTS},
+        {"a tenth gets 400", 10, 20, .rejections = 0.1, .verdict = STEP_REJECTS},
+        {"a tenth is dropped", 10, 20, .repeats = 0.1, .verdict = STEP_DROPS},
         {"ten times as slow", 10, 20, .slower = 9, .verdict = STEP_SLOW},
         {"slow, with few calls", 4, 20, .slower = 9, .verdict = STEP_SLOW},
         {"one call in five is slow", 10, 20, .stalls = 0.2, .verdict = STEP_SLOW},
