@@ -464,7 +464,7 @@ static bool act(const struct request *r, const char *word, const char *value, lo
             return false;
         pause_for(seconds);
     }
-    return !is(word, "close") && send_description(r, seen);
+    return (!is(word, "close") || (n > 0 && seen % n != 0)) && send_description(r, seen);
 }
 
 static bool respond(const struct request *r)

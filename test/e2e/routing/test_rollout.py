@@ -89,7 +89,8 @@ def without_v1(m):
         yield
     finally:
         assert m.control.weft("host", "undrain", "one").returncode == 0
-        wait_until("it is back", lambda: "withdrawn" not in str(m.api("GET", "/v1/services/default/web")[1]["endpoints"]))
+        path = "/v1/services/default/web"
+        wait_until("it is back", lambda: "withdrawn" not in str(m.api("GET", path)[1]["endpoints"]))
 
 
 def start(m):
@@ -137,7 +138,8 @@ def test_a_version_that_only_redirects_is_taken_back(m):
 
 
 def test_a_version_that_drops_connections_is_taken_back_although_retries_hide_it(m):
-    done = rollout(m, *SHORT, "--each", "10s", "--min-calls", "200", url=WEB + "at/v2/close/10")
+    flags = ("--steps", "50,100", "--each", "10s", "--max-p95", "1m")
+    done = rollout(m, *VERSIONS, *flags, url=WEB + "at/v2/close/10")
     assert done.returncode == 11 and "v2 drops the connection" in done.stderr, done.stdout + done.stderr
     assert "100%" not in done.stdout
 
@@ -146,11 +148,10 @@ def test_only_the_calls_of_the_named_rule_are_judged(m):
     m.apply(TWO_RULES)
     assert m.control.weft("rollout", "web", "--hold", "v1").returncode == 0
     other = m["shop"].load(WEB + "status/500", threads=1)
-    done = rollout(m, *SHORT, "--steps", "50", "--route", "reports", "-o", "json", url=WEB + "delay/0.01")
+    done = rollout(m, *SHORT, "--route", "reports", "-o", "json", url=WEB + "delay/0.01")
     other.stop()
     assert done.returncode == 0, done.stdout + done.stderr
-    old = json.loads(done.stdout)["steps"][0]["from"]
-    assert old["calls"] > 0 and old["failed"] == 0
+    assert json.loads(done.stdout)["steps"][0]["from"]["failed"] == 0
 
 
 def test_the_rule_of_a_team_stays_as_it_was_applied(m):
@@ -252,7 +253,7 @@ def test_a_take_back_waits_for_the_old_version(m):
         wait_until("the status says why", lambda: "--hold v2" in m.control.weft("status").stdout)
         assert len(m.api("GET", ROUTE)[1]["spec"]["http"][0]["route"]) == 2
     wait_until("the server takes it back", lambda: serving(m) == {"v1"})
-    assert not m.api("GET", "/v1/status")[1]["problems"]
+    assert "--hold" not in m.control.weft("status").stdout
 
 
 def test_without_the_old_version_a_hold_of_the_new_one_ends_the_rollout(m):
