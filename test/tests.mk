@@ -25,6 +25,8 @@
 # make fresh        demo and check in new Debian 12 and 13 roots (root, debootstrap); FRESH=trixie selects one,
 #                   and FRESH_AS=user or container only the row with those rights
 # make bench        weft beside other proxies; BENCH_ONLY="rps idle" selects rows, and manual those of the manual
+# make breadth      the CPU time of every feature at two sizes, worst first (root); ROWS="dns/* api/site" selects rows,
+#                   SEED repeats the inputs of a run, and BINARY names another build
 # make load         a server with many agents; AGENTS and CHANGES set the size, SERVERS=3 uses etcd (root)
 # make churn        an autoscaling group under calls; MACHINES, REPLACED and MINUTES set the size (root)
 
@@ -243,7 +245,11 @@ bench: $(LOAD) build/tester.wasm
 	$(Q)$(MAKE) --no-print-directory -s -C test/bench
 	$(Q)LAST_RELEASE=$(LAST_RELEASE) test/bench/bench.sh
 
+breadth: deps
+	$(Q)$(MAKE) --no-print-directory $(JOBS) all build/tester.wasm
+	$(Q)set -f; test/bench/breadth.py --binary $(or $(BINARY),$(B)/$(NAME)) $(SEED:%=--seed %) $(ROWS)
+
 .PHONY: unit quick quick-tests test-objects mutants stories soak soaks asan tsan deps $(GROUPS)
-.PHONY: check-deps test check-long release-proof groups e2e repeat programs moving-in demo fresh load churn bench
+.PHONY: check-deps test check-long release-proof groups e2e repeat programs moving-in demo fresh load churn bench breadth
 .SECONDARY: $(call object_of,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(O)/test/world/chaos.o
 -include $(call headers_of,$(call object_of,$(TESTS) $(STORIES) $(SOAKS) $(LOAD) $(MEMBER) $(FUZZ)))

@@ -66,7 +66,7 @@ run "$(echo "$changed" | grep -xFf $old || true)" '\.py$' flake8 --max-line-leng
 run "$(echo "$new" | grep -v '/test_' || true)" '^(test/lint/|test/mutants/|test/fuzz/|test/run/|test/bench/joint|systemd/).*\.py$' \
     env MYPYPATH=test mypy --strict --no-error-summary --cache-dir build/mypy || code=1
 # These call the harness, most of which has none.
-run "$new" '^test/(bench/(joined|figures|turns|pairs/.*)|harness/(idle_time|plain_app))\.py$' env MYPYPATH=test/harness:test/bench mypy --strict --no-error-summary \
+run "$new" '^test/(bench/(joined|figures|turns|breadth|(pairs|features)/.*)|harness/(idle_time|plain_app))\.py$' env MYPYPATH=test/harness:test/bench mypy --strict --no-error-summary \
     --allow-untyped-calls --follow-imports=silent --ignore-missing-imports --cache-dir build/mypy/bench || code=1
 scripts=$(echo "$new" | grep '\.js$' || true)
 if [ -n "$scripts" ] && ! command -v npm >/dev/null; then

@@ -1,0 +1,10 @@
+"""All rows. Those of one scene run in this order, in which rows that only read come first."""
+
+import importlib
+
+from features.row import Row
+
+SUBJECTS = "api commands discovery changes services routes access filters transfers sidecar envoy grpc"
+ROWS: list[Row] = [
+    row for subject in SUBJECTS.split() for row in importlib.import_module(f"features.rows_{subject}").rows
+]
