@@ -77,13 +77,21 @@ static enum token_status check_claims(const struct token_rule *r, const struct v
     return has_audience(r, &t->jwt) ? TOKEN_VALID : TOKEN_BAD_AUDIENCE;
 }
 
-/* Does the unverified token name another issuer than the rule? */
-static bool is_of_other_issuer(const struct token_rule *r, struct str text)
+static bool is_known_as_foreign(const struct request_token *t, const struct token_rule *r)
 {
-    struct verified_token *t = r->issuer.n ? token_decode(text) : NULL;
-    bool is_other = t && !str_eq(t->issuer, r->issuer);
+    return !t->has_other_texts && t->issuer.n && r->issuer.n && !str_eq(t->issuer, r->issuer);
+}
 
-    token_unref(t);
+/* Note the issuer that a refused token names. Returns whether that is another than the rule's. */
+static bool note_issuer(struct request_token *t, const struct token_rule *r, struct str text,
+                        struct arena *a)
+{
+    struct verified_token *decoded = r->issuer.n ? token_decode(text) : NULL;
+    const bool is_other = decoded && !str_eq(decoded->issuer, r->issuer);
+
+    if (decoded && t->issuer.n == 0)
+        t->issuer = arena_str(a, decoded->issuer);
+    token_unref(decoded);
     return is_other;
 }
 
@@ -94,7 +102,7 @@ static enum token_status verify(const struct authenticator *a, const struct toke
     enum token_status status = a->verify(a->arg, r, text, &t);
 
     if (status != TOKEN_VALID)
-        return is_of_other_issuer(r, text) ? TOKEN_UNKNOWN_ISSUER : status;
+        return status;
     status = check_claims(r, t, a->now_s);
     if (status == TOKEN_VALID)
         *out = t;
@@ -141,7 +149,12 @@ static void on_token(struct authenticate_search *s, enum token_location location
         **at = (struct request_token){.location = location, .name = name, .text = text};
     }
     t = *at;
+    t->has_other_texts = t->has_other_texts || t->text.p != text.p;
+    if (is_known_as_foreign(t, s->rule))
+        return;
     status = s->is_preflight ? TOKEN_VALID : verify(s->authenticator, s->rule, text, &t->token);
+    if (status != TOKEN_VALID && note_issuer(t, s->rule, text, s->head->arena))
+        status = TOKEN_UNKNOWN_ISSUER;
     t->status = MAX(t->status, status);
     if (status != TOKEN_VALID)
         return;
@@ -250,6 +263,39 @@ static void search_locations(struct authenticate_search *s)
     }
 }
 
+static bool are_equal(const struct str *a, const struct str *b, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (!str_eq(a[i], b[i]))
+            return false;
+    }
+    return true;
+}
+
+static bool have_same_locations(const struct token_rule *a, const struct token_rule *b)
+{
+    if (a->header_count != b->header_count || a->param_count != b->param_count ||
+        a->cookie_count != b->cookie_count)
+        return false;
+    for (size_t i = 0; i < a->header_count; i++) {
+        if (!str_eq(a->headers[i].name, b->headers[i].name) ||
+            !str_eq(a->headers[i].prefix, b->headers[i].prefix))
+            return false;
+    }
+    return are_equal(a->params, b->params, a->param_count) &&
+           are_equal(a->cookies, b->cookies, a->cookie_count);
+}
+
+/* With the locations of the rule before it, a rule finds only tokens that are listed already. */
+static bool has_work(const struct authenticate_search *s)
+{
+    for (const struct request_token *t = s->others; t; t = t->next) {
+        if (!is_known_as_foreign(t, s->rule))
+            return true;
+    }
+    return s->rule == s->authenticator->rules || !have_same_locations(s->rule - 1, s->rule);
+}
+
 static bool is_preflight(const struct http_head *h)
 {
     return str_eq(h->method, STR("OPTIONS")) && http_count(h, STR("origin")) > 0 &&
@@ -264,8 +310,10 @@ enum token_status authenticate(const struct authenticator *a, const struct http_
     const struct request_token *first;
 
     s.accepted_end = &s.accepted;
-    for (s.rule = a->rules; s.rule < a->rules + a->rule_count; s.rule++)
-        search_locations(&s);
+    for (s.rule = a->rules; s.rule < a->rules + a->rule_count; s.rule++) {
+        if (has_work(&s))
+            search_locations(&s);
+    }
     first = s.accepted;
     *out = (struct authentication){.tokens = s.accepted};
     if (first && first->token)

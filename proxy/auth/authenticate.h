@@ -22,6 +22,8 @@ struct request_token {
     enum token_status status;
     const struct token_rule *rule; /* that accepted it */
     struct verified_token *token;
+    struct str issuer;    /* that it names, once a rule has refused it; empty: not known */
+    bool has_other_texts; /* rules with other prefixes read it differently */
 };
 
 struct authentication {

@@ -260,3 +260,106 @@ TEST(a_preflight_passes_without_its_tokens)
     CHECK_INT(r.head.count, 2);
     request_done(&r);
 }
+
+#define ISSUERS 12u
+
+static enum token_status count_and_verify(void *arg, const struct token_rule *rule, struct str text,
+                                          struct verified_token **out)
+{
+    ++*(size_t *)arg;
+    return verify(NULL, rule, text, out);
+}
+
+static struct str sign_as(struct request *r, const char *secret, size_t issuer)
+{
+    return sign(r, secret, arena_printf(&r->arena, "{\"iss\":\"%zu\"}", issuer).p);
+}
+
+TEST(a_token_is_verified_by_the_first_rule_and_by_that_of_its_issuer)
+{
+    static const struct {
+        const char *secret;
+        size_t issuer, verifications;
+        enum token_status status;
+    } rows[] = {{SECRET, 0, 1, TOKEN_VALID},
+                {SECRET, ISSUERS - 1, 2, TOKEN_VALID},
+                {"wrong", ISSUERS - 1, 2, TOKEN_BAD_SIGNATURE},
+                {SECRET, ISSUERS, 1, TOKEN_UNKNOWN_ISSUER}};
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct token_rule rules[ISSUERS];
+        size_t count = 0;
+        const struct authenticator a = {rules, ISSUERS, NOW_S, count_and_verify, &count};
+        struct request r;
+
+        request_init(&r);
+        for (size_t k = 0; k < ISSUERS; k++) {
+            rules[k] = r.rules[0];
+            rules[k].issuer = arena_printf(&r.arena, "%zu", k);
+        }
+        put(&r, &locations[0], sign_as(&r, rows[i].secret, rows[i].issuer));
+        CHECK_INT(authenticate(&a, &r.head, &r.result), rows[i].status);
+        CHECK_INT(count, rows[i].verifications);
+        request_done(&r);
+    }
+}
+
+static size_t draw(uint64_t *seed, size_t below)
+{
+    *seed = *seed * 6364136223846793005u + 1442695040888963407u;
+    return (size_t)(*seed >> 33) % below;
+}
+
+/* Most have the locations of the rule before them, or differ in one. */
+static struct token_rule draw_rule(uint64_t *seed, struct token_rule rule, struct arena *a)
+{
+    static struct token_header headers[] = {{STR_INIT("authorization"), STR_INIT("Bearer ")},
+                                            {STR_INIT("authorization"), STR_INIT("")},
+                                            {STR_INIT("x-jwt"), STR_INIT("")}};
+    static struct str names[] = {STR_INIT("access_token"), STR_INIT("session")};
+    const size_t issuer = draw(seed, 5), change = draw(seed, 8);
+
+    rule.issuer = issuer < 4 ? arena_printf(a, "%zu", issuer) : STR_NONE;
+    rule.headers = change == 0 ? &headers[draw(seed, COUNT(headers))] : rule.headers;
+    rule.header_count = change == 0 ? draw(seed, 2) : rule.header_count;
+    rule.params = change == 1 ? &names[draw(seed, 2)] : rule.params;
+    rule.cookies = change == 2 ? &names[draw(seed, 2)] : rule.cookies;
+    return rule;
+}
+
+/* Behind a rule without locations, each rule searches the request. */
+TEST(rules_that_share_their_locations_judge_as_if_each_searched)
+{
+    uint64_t seed = 1;
+    size_t valid = 0;
+
+    for (size_t round = 0; round < 2000; round++) {
+        struct token_rule rules[ISSUERS], apart[2 * ISSUERS] = {0};
+        const size_t count = 1 + draw(&seed, ISSUERS);
+        const struct authenticator a = {rules, count, NOW_S, verify, NULL};
+        const struct authenticator plain = {apart, 2 * count, NOW_S, verify, NULL};
+        const struct request_token *got, *wanted;
+        struct authentication expected;
+        struct request r;
+
+        request_init(&r);
+        for (size_t i = 0; i < count; i++)
+            apart[2 * i] = rules[i] = draw_rule(&seed, i ? rules[i - 1] : r.rules[0], &r.arena);
+        for (size_t n = draw(&seed, 4); n > 0; n--) {
+            const struct location *at = &locations[draw(&seed, COUNT(locations))];
+            const char *secret = draw(&seed, 6) ? SECRET : "wrong";
+
+            put(&r, at, sign_as(&r, secret, draw(&seed, 5)));
+        }
+        CHECK_INT(authenticate(&a, &r.head, &r.result), authenticate(&plain, &r.head, &expected));
+        for (got = r.result.tokens, wanted = expected.tokens; got && wanted; valid++) {
+            CHECK(got->text.p == wanted->text.p && 2 * (got->rule - rules) == wanted->rule - apart);
+            got = got->next;
+            wanted = wanted->next;
+        }
+        CHECK(!got && !wanted);
+        authentication_done(&expected);
+        request_done(&r);
+    }
+    CHECK(valid > 500);
+}
