@@ -340,14 +340,14 @@ static enum policy_action action_of(const struct authorization_policy *p)
     return actions[p->action];
 }
 
-static bool is_in_set(struct compiler *b, const struct object *o, const struct local_service *s,
+static bool is_in_set(struct compiler *b, const struct object *o, const struct shared_port *port,
                       struct str provider, const struct policy_set *set)
 {
     const struct authorization_policy *p = o->spec;
 
     return action_of(p) == set->action && authorization_is_dry_run(o) == set->is_dry_run &&
            (!p->provider || str_eq(compile_authorizer_name(b, o), provider)) &&
-           shared_port_is_target(b, o->meta.ns, &p->target, s);
+           shared_port_is_target(port, o->meta.ns, &p->target);
 }
 
 bool compile_policy_set(struct compiler *b, const struct local_service *s, struct arena *a,
@@ -355,10 +355,11 @@ bool compile_policy_set(struct compiler *b, const struct local_service *s, struc
 {
     const struct object **policies =
         ARENA_ARRAY(&b->tmp, b->authorization_count, const struct object *);
+    const struct shared_port port = shared_port_of(b, s);
     size_t count = 0, rules = 0;
 
     for (size_t i = 0; i < b->authorization_count; i++) {
-        if (is_in_set(b, b->authorizations[i], s, provider, set)) {
+        if (is_in_set(b, b->authorizations[i], &port, provider, set)) {
             policies[count++] = b->authorizations[i];
             rules += ((const struct authorization_policy *)b->authorizations[i]->spec)->rules_count;
         }

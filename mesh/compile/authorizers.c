@@ -86,13 +86,15 @@ static void fill_provider(struct compiler *b, struct arena *a,
 /* Index the policies of the workload and of its successor by the providers that they name. */
 static void find_policies(struct compiler *b, const struct local_service *s, struct multimap *out)
 {
+    const struct shared_port own = shared_port_of(b, s), next = shared_port_of(b, s->successor);
+
     for (size_t i = 0; i < b->authorization_count; i++) {
         const struct authorization_policy *p = b->authorizations[i]->spec;
         const struct str ns = b->authorizations[i]->meta.ns;
 
         if (p->action == AUTHZ_CUSTOM && p->provider &&
-            (shared_port_is_target(b, ns, &p->target, s) ||
-             (s->successor && shared_port_is_target(b, ns, &p->target, s->successor))))
+            (shared_port_is_target(&own, ns, &p->target) ||
+             shared_port_is_target(&next, ns, &p->target)))
             multimap_add(out, compile_authorizer_name(b, b->authorizations[i]),
                          b->authorizations[i]);
     }

@@ -17,8 +17,10 @@ static void add_address(struct buf *key, const void *p)
 static void add_selecting(struct compiler *b, struct object *const *list, size_t count,
                           const struct local_service *s, struct buf *key)
 {
+    const struct shared_port port = shared_port_of(b, s);
+
     for (size_t i = 0; i < count; i++) {
-        if (shared_port_is_target(b, list[i]->meta.ns, catalog_policy_target(list[i]), s))
+        if (shared_port_is_target(&port, list[i]->meta.ns, catalog_policy_target(list[i])))
             add_address(key, list[i]);
     }
 }

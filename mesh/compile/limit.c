@@ -85,20 +85,21 @@ static void take_share(struct arena *a, const struct local_service *s, struct sh
     l->burst = MAX((uint32_t)(l->burst * share.to + 0.5) - (uint32_t)(l->burst * share.from + 0.5), 1u);
 }
 
-static bool selects(const struct compiler *b, const struct object *o, const struct local_service *s)
+static bool selects(const struct object *o, const struct shared_port *port)
 {
     const struct rate_limit *r = o->spec;
 
-    return shared_port_is_target(b, o->meta.ns, &r->target, s);
+    return shared_port_is_target(port, o->meta.ns, &r->target);
 }
 
 void compile_limits(struct compiler *b, const struct local_service *s, struct listener *l)
 {
+    const struct shared_port port = shared_port_of(b, s);
     struct arena *a = &l->part.arena;
     size_t count = 0;
 
     for (size_t i = 0; i < b->limit_count; i++) {
-        if (selects(b, b->limits[i], s))
+        if (selects(b->limits[i], &port))
             count += ((const struct rate_limit *)b->limits[i]->spec)->limits_count;
     }
     if (count == 0)
@@ -107,7 +108,7 @@ void compile_limits(struct compiler *b, const struct local_service *s, struct li
     for (size_t i = 0; i < b->limit_count; i++) {
         const struct rate_limit *r = b->limits[i]->spec;
 
-        for (size_t k = 0; selects(b, b->limits[i], s) && k < r->limits_count; k++) {
+        for (size_t k = 0; selects(b->limits[i], &port) && k < r->limits_count; k++) {
             struct limit *made = &l->limits[l->limit_count++];
 
             fill(a, s, b->limits[i], &r->limits[k], made);

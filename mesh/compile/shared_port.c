@@ -24,13 +24,24 @@ bool shared_port_is_anothers(const struct compiler *b, const struct local_servic
     return first && (s->lacks_rules || first < s);
 }
 
-bool shared_port_is_target(const struct compiler *b, struct str ns, const struct policy_target *t,
-                           const struct local_service *s)
+struct shared_port shared_port_of(struct compiler *b, const struct local_service *s)
 {
-    size_t at = 0;
+    struct shared_port p = {.catalog = b->c};
+    size_t at = 0, cap = 0;
 
     for (const struct local_service *name = s; name; name = next_name(b, s, &at)) {
-        if (catalog_is_for(b->c, ns, t, name))
+        p.names =
+            compile_room(&b->tmp, p.names, p.count, &cap, sizeof(const struct local_service *));
+        p.names[p.count++] = name;
+    }
+    return p;
+}
+
+bool shared_port_is_target(const struct shared_port *p, struct str ns,
+                           const struct policy_target *t)
+{
+    for (size_t i = 0; i < p->count; i++) {
+        if (catalog_is_for(p->catalog, ns, t, p->names[i]))
             return true;
     }
     return false;

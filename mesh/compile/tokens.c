@@ -136,26 +136,27 @@ static void fill_keys(const struct compiler *b, struct arena *a, const struct ob
 }
 
 static const struct request_authentication *for_service(const struct compiler *b, size_t i,
-                                                        const struct local_service *s)
+                                                        const struct shared_port *port)
 {
     const struct request_authentication *p = b->authentications[i]->spec;
 
-    return shared_port_is_target(b, b->authentications[i]->meta.ns, &p->target, s) ? p : NULL;
+    return shared_port_is_target(port, b->authentications[i]->meta.ns, &p->target) ? p : NULL;
 }
 
 void compile_tokens(struct compiler *b, const struct local_service *s, struct listener *l)
 {
+    const struct shared_port port = shared_port_of(b, s);
     struct arena *a = &l->part.arena;
     const struct request_authentication *p;
     size_t count = 0;
 
     for (size_t i = 0; i < b->authentication_count; i++)
-        count += (p = for_service(b, i, s)) ? p->rules_count : 0;
+        count += (p = for_service(b, i, &port)) ? p->rules_count : 0;
     if (count == 0 || !listener_may_carry(l, false))
         return;
     l->tokens = ARENA_ARRAY(a, count, struct token_rule);
     for (size_t i = 0; i < b->authentication_count; i++) {
-        p = for_service(b, i, s);
+        p = for_service(b, i, &port);
         for (size_t k = 0; p && k < p->rules_count; k++) {
             struct token_rule *r = &l->tokens[l->token_count++];
 

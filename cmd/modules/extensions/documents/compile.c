@@ -260,23 +260,23 @@ static bool matches(const struct candidate *c, const struct local_service *s,
     return c->spec.match_count == 0;
 }
 
-/* `s`: NULL for callers that are no service. */
+/* The port has no names for callers that are no service. */
 static bool selects_workload(const struct compiler *b, const struct candidate *c,
-                             const struct local_service *s)
+                             const struct shared_port *port)
 {
     struct str ns = c->object->meta.ns;
 
-    if (s)
-        return shared_port_is_target(b, ns, &c->spec.target, s);
+    if (port->count > 0)
+        return shared_port_is_target(port, ns, &c->spec.target);
     return !policy_target_at(&c->spec.target, 0) &&
            (str_eq(ns, b->c->root_namespace) || str_eq(ns, b->ns)) &&
            labels_match(b->labels, &c->spec.target.selector.labels);
 }
 
 static bool applies_to(const struct compiler *b, const struct candidate *c,
-                       const struct local_service *s, const struct listener *l)
+                       const struct shared_port *port, const struct listener *l)
 {
-    return selects_workload(b, c, s) && matches(c, s, l);
+    return selects_workload(b, c, port) && matches(c, port->count ? port->names[0] : NULL, l);
 }
 
 /* Client certificates are kept only on demand. Every Lua function that reads one has the first word
@@ -294,14 +294,16 @@ void extensions_compile_listener(void *state, struct compiler *b, const struct l
                                  struct listener *l)
 {
     const struct candidates *all = state;
+    const struct shared_port own = shared_port_of(b, s);
+    const struct shared_port next =
+        shared_port_of(b, l->kind == LISTENER_INBOUND ? s->successor : NULL);
 
     for (size_t i = 0; i < all->count; i++) {
         struct candidate *c = &all->items[i];
         bool sees_bytes = c->spec.wasm && c->spec.wasm->type == PLUGIN_NETWORK;
 
         if ((!listener_may_carry(l, false) && !sees_bytes && c->phase != EXTENSION_BACKGROUND) ||
-            !(applies_to(b, c, s, l) ||
-              (l->kind == LISTENER_INBOUND && s->successor && applies_to(b, c, s->successor, l))))
+            !(applies_to(b, c, &own, l) || (next.count > 0 && applies_to(b, c, &next, l))))
             continue;
         if (!l->extensions)
             l->extensions = ARENA_ARRAY(&l->part.arena, all->count, struct extension *);
