@@ -11,6 +11,7 @@
 #include "cmd/server/session/session.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/declared_networks.h"
 #include "mesh/document/derivation.h"
 #include "mesh/view/view_cache.h"
 #include "store/records/registry.h"
@@ -156,33 +157,77 @@ static void refine_viewer(const struct peer_query_host *there, struct map *subsc
     v->network = there->network;
 }
 
-static bool is_concerned(const struct impact *m, const struct server_state *s,
-                         const struct registry_host *h)
+static bool views_differ(const struct impact *m, const struct viewer *v)
 {
-    const struct peer_query_host *there = agent_elsewhere(m, h->id);
-    const struct session *session = there ? NULL : session_of(s, h->id);
-    struct map subscriptions;
     struct resource_sum sums[SIDES];
-    struct viewer viewer;
-    struct arena a;
 
-    arena_init(&a);
-    viewer = session ? session_viewer(session) : guess_viewer(m, s, h, &a);
-    viewer.wants_selectors = false; /* they change nothing that the host does now */
-    map_init(&subscriptions);
-    if (there)
-        refine_viewer(there, &subscriptions, &viewer);
     for (size_t i = 0; i < SIDES; i++) {
         struct view view = {0};
 
         view_init(&view);
-        catalog_share_view(&m->sides[i].catalog, &viewer, m->sides[i].views, &view);
+        catalog_share_view(&m->sides[i].catalog, v, m->sides[i].views, &view);
         view_sum(&view, &sums[i]);
         view_done(&view);
     }
-    map_done(&subscriptions);
-    arena_done(&a);
     return !resource_sum_equal(&sums[BEFORE], &sums[AFTER]);
+}
+
+/* Write all that guess_viewer() takes from a host. Its address only decides its network. */
+static void describe_guess(const struct impact *m, const struct viewer *v, struct buf *out)
+{
+    buf_add(out, v->ns);
+    for (size_t i = 0; i < SIDES; i++) {
+        const struct str network = declared_network_at(&m->sides[i].catalog, &v->address);
+
+        buf_printf(out, "\n%.*s", STR_ARG(network));
+    }
+    for (const struct local_service *s = v->services; s < v->services + v->service_count; s++) {
+        buf_printf(out, "\n%.*s %.*s %u %d", STR_ARG(s->key), STR_ARG(s->account), s->port,
+                   s->is_gateway);
+        for (size_t k = 0; k < s->labels.count; k++)
+            buf_printf(out, "\t%.*s=%.*s", STR_ARG(s->labels.items[k].key),
+                       STR_ARG(s->labels.items[k].value));
+    }
+}
+
+/* A view with all services is large, so hosts that are alike are judged once. */
+static bool guessed_views_differ(struct impact *m, const struct viewer *v, struct arena *a)
+{
+    struct buf key;
+    bool *differ;
+
+    buf_init(&key, SIZE_MAX / 2);
+    describe_guess(m, v, &key);
+    differ = map_get(&m->guessed, buf_str(&key));
+    if (!differ) {
+        differ = ARENA_NEW(a, bool);
+        *differ = views_differ(m, v);
+        map_put(&m->guessed, buf_str(&key), differ);
+    }
+    buf_done(&key);
+    return *differ;
+}
+
+static bool is_concerned(struct impact *m, const struct server_state *s,
+                         const struct registry_host *h, struct arena *a)
+{
+    const struct peer_query_host *there = agent_elsewhere(m, h->id);
+    const struct session *session = there ? NULL : session_of(s, h->id);
+    struct map subscriptions;
+    struct viewer viewer;
+    struct arena scratch;
+    bool differ;
+
+    arena_init(&scratch);
+    viewer = session ? session_viewer(session) : guess_viewer(m, s, h, &scratch);
+    viewer.wants_selectors = false; /* they change nothing that the host does now */
+    map_init(&subscriptions);
+    if (there)
+        refine_viewer(there, &subscriptions, &viewer);
+    differ = session || there ? views_differ(m, &viewer) : guessed_views_differ(m, &viewer, a);
+    map_done(&subscriptions);
+    arena_done(&scratch);
+    return differ;
 }
 
 static void examine_host(struct impact *m, const struct server_state *s, bool is_late,
@@ -190,7 +235,7 @@ static void examine_host(struct impact *m, const struct server_state *s, bool is
 {
     const struct registry_host *h = registry_host(s->registry, m->host_ids[m->next_host++]);
 
-    if (h && (is_late || is_concerned(m, s, h)))
+    if (h && (is_late || is_concerned(m, s, h, a)))
         node_append(m->hosts, node_string(a, arena_str(a, h->name)));
 }
 
@@ -201,7 +246,7 @@ static void examine_agentless(struct impact *m, const struct server_state *s, bo
     const struct catalog *const catalogs[] = {&m->sides[BEFORE].catalog, &m->sides[AFTER].catalog};
     struct view_cache *const views[] = {m->sides[BEFORE].views, m->sides[AFTER].views};
 
-    if (h && (is_late || (is_concerned(m, s, h) && m->would_drain(s, h, catalogs, views))))
+    if (h && (is_late || (is_concerned(m, s, h, a) && m->would_drain(s, h, catalogs, views))))
         node_append(m->drained, node_string(a, m->next_agentless->text));
     m->next_agentless = m->next_agentless->next;
 }
@@ -552,6 +597,7 @@ void impact_done(struct impact *m)
         derivation_free(side->derivation);
     }
     map_done(&m->all_services);
+    map_done(&m->guessed);
     map_done(&m->ids_by_address);
     openings_done(&m->openings);
 }

@@ -46,6 +46,7 @@ struct impact {
     struct forecast_side *sides; /* before and after; NULL until they are needed */
     size_t side_count;
     struct map all_services;
+    struct map guessed; /* the description of a host without a session -> bool *, is it concerned */
     struct map ids_by_address; /* of hosts -> struct str * */
     struct str *host_ids;
     size_t host_count, next_host;
