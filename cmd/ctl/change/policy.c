@@ -93,19 +93,26 @@ static struct str policy_name(struct call *c, const struct node *service, const 
                         args_has(c->args, "trial") ? "-trial" : "");
 }
 
-static void warn_of_replacement(const struct args *a, struct str ns, struct str name)
+static bool has_policy(const struct args *a, struct str ns, struct str name)
 {
     struct call c;
+    bool has;
 
     call_init(&c, a);
-    if (call_try_json(&c, "GET",
-                      arena_printf(&c.arena, "/v1/namespaces/%.*s/authorizationpolicies/%.*s",
-                                   STR_ARG(ns), STR_ARG(name))))
+    has = call_try_json(&c, "GET",
+                        arena_printf(&c.arena, "/v1/namespaces/%.*s/authorizationpolicies/%.*s",
+                                     STR_ARG(ns), STR_ARG(name)));
+    (void)call_done(&c, EXIT_DONE);
+    return has;
+}
+
+static void warn_of_replacement(const struct args *a, struct str ns, struct str name)
+{
+    if (has_policy(a, ns, name))
         fprintf(stderr,
                 "weft: warning: applying this replaces the AuthorizationPolicy %.*s/%.*s, with any "
                 "conditions that it has; compare them with weft diff\n",
                 STR_ARG(ns), STR_ARG(name));
-    (void)call_done(&c, EXIT_DONE);
 }
 
 static void write_target(const struct node *service, struct str app, struct json_writer *w)
@@ -238,11 +245,13 @@ static bool is_kept_by_hand(const struct args *a, struct str ns, struct str name
     struct str path;
     bool is_kept;
 
+    if (!has_policy(a, ns, name)) /* its history would be searched to the end */
+        return false;
     call_init(&c, a);
     path = arena_printf(&c.arena, "/v1/revisions?document=AuthorizationPolicy/%.*s/%.*s",
                         STR_ARG(ns), STR_ARG(name));
     /* A server that does not know the query is not asked for further pages. */
-    if (call_try_json(&c, "GET", path) &&
+    if (call_try_json(&c, "GET", arena_printf(&c.arena, "%.*s&limit=1", STR_ARG(path))) &&
         (node_first(c.root, "items") || !node_text(c.root, "continue").n ||
          get_pages(&c, path, 1) < 0))
         last = node_first(c.root, "items");

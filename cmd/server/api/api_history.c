@@ -68,9 +68,11 @@ struct effect {
     struct revision_object written;
 };
 
-/* document=KIND/NAMESPACE/NAME, with any name of the kind. Returns false after responding. */
-static bool read_document(struct api_call *c, struct str *key)
+/* document=KIND/NAMESPACE/NAME, with any name of the kind. Returns false after responding.
+ * *before is lowered to leave out the revisions since the last change of a stored document. */
+static bool read_document(struct api_call *c, struct str *key, int64_t *before)
 {
+    const struct revision_object *stored;
     struct str name, kind, ns;
     const struct kind *k;
 
@@ -86,7 +88,11 @@ static bool read_document(struct api_call *c, struct str *key)
         api_refuse_reading(c);
         return false;
     }
-    *key = revision_key(&c->arena, str_from(k->name), k->is_namespaced ? ns : STR_NONE, name);
+    ns = k->is_namespaced ? ns : STR_NONE;
+    *key = revision_key(&c->arena, str_from(k->name), ns, name);
+    stored = revision_get(c->server->revisions, str_from(k->name), ns, name);
+    if (stored && (*before == 0 || *before > stored->revision))
+        *before = stored->revision + 1;
     return true;
 }
 
@@ -113,7 +119,7 @@ void api_list_revisions(struct api_call *c)
     size_t count;
     struct err err;
 
-    if (!api_page_read_numbered(c, &page, &before) || !read_document(c, &key))
+    if (!api_page_read_numbered(c, &page, &before) || !read_document(c, &key, &before))
         return;
     if (key.n)
         page.limit = MIN(page.limit, SEARCHED_PAGE);

@@ -431,6 +431,22 @@ def test_every_list_pages(m, path):
     assert m.api("GET", f"/v1/{path}?limit=0")[0] == m.api("GET", f"/v1/{path}?continue=%25")[0] == 400
 
 
+def test_a_dry_run_tells_apart_the_hosts_that_are_away():
+    def concerned(labels):
+        spec = {"selector": {"matchLabels": labels}, "action": "DENY", "rules": [{}]}
+        kind = {"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy"}
+        answer = m.api("POST", "/v1/apply?dryRun&hosts=away", {**kind, "metadata": {"name": "closed"}, "spec": spec})
+        return sorted(answer[1]["hosts"])
+
+    with Mesh() as m:
+        m.server()
+        for name, service, version in (("a", "web", "v1"), ("b", "web", "v1"), ("c", "web", "v2"), ("d", "db", "v1")):
+            m.host(name).service(service, 8080, version=version).join().settle().agent.stop()
+        wait_until("all are away", lambda: not any(h["connected"] for h in m.api("GET", "/v1/hosts")[1]["items"]))
+        assert concerned({"app": "web"}) == ["a", "b", "c"]
+        assert concerned({"version": "v1"}) == ["a", "b", "d"]
+
+
 def test_a_large_change_and_a_long_history():
     with Mesh() as m:
         m.server()
@@ -444,6 +460,10 @@ def test_a_large_change_and_a_long_history():
         assert len(cut.stdout.split()) == 500 and "--continue" in cut.stderr
         assert names(m, "revisions", "--limit", "0") == [str(i) for i in range(506, 0, -1)]
         assert len(json.loads(weft(m, "history", "ap/p1", "-o", "json").stdout)["items"]) == 1
+        newest = m.api("GET", "/v1/revisions?document=ap/default/p1&limit=1")[1]
+        assert [e["revision"] for e in newest["items"]] == [1] and "continue" not in newest
+        of_p0 = json.loads(weft(m, "history", "ap/p0", "--limit", "0", "-o", "json").stdout)["items"]
+        assert [e["revision"] for e in of_p0] == list(range(506, 0, -1))
         assert weft(m, "rollback", "0", "--open-access").stdout.count(" deleted ") == 1000
         weft(m, "rollback", "1")
         assert weft(m, "diff", "-f", "-", text=many).stdout == ""
