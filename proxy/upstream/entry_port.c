@@ -1,5 +1,6 @@
 #include "proxy/upstream/entry_port.h"
 
+#include "mesh/base/map.h"
 #include "mesh/snapshot/directory.h"
 #include "mesh/snapshot/snapshot.h"
 
@@ -38,12 +39,8 @@ static bool vhost_keeps(const struct snapshot *s, const struct vhost *v)
     return true;
 }
 
-static bool rules_keep(const struct snapshot *s, const struct addr *to)
+static bool listener_keeps(const struct snapshot *s, const struct listener *l)
 {
-    const struct listener *l = snapshot_outbound(s, to);
-
-    if (s->unknown || !l || l->is_pending || l->block_bits || !addr_is_any(&l->at))
-        return false;
     for (size_t i = 0; i < l->tcp_count; i++) {
         const struct tcp_route *r = &l->tcp[i];
 
@@ -57,12 +54,31 @@ static bool rules_keep(const struct snapshot *s, const struct addr *to)
     return true;
 }
 
-bool entry_port_keeps_destination(const struct snapshot *s, const struct addr *to)
+static bool rules_keep(const struct snapshot *s, const struct addr *to, struct map *judged)
 {
-    if (addr_is_virtual(to) || !rules_keep(s, to))
+    static bool verdicts[] = {false, true};
+    const struct listener *l = snapshot_outbound(s, to);
+    const void *const both[] = {s, l};
+    const struct str key = {(const char *)both, sizeof(both)};
+    bool *keeps;
+
+    if (s->unknown || !l || l->is_pending || l->block_bits || !addr_is_any(&l->at))
+        return false;
+    keeps = map_get(judged, key);
+    if (!keeps) {
+        keeps = &verdicts[listener_keeps(s, l)];
+        map_put(judged, key, keeps);
+    }
+    return *keeps;
+}
+
+bool entry_port_keeps_destination(const struct snapshot *s, const struct addr *to,
+                                  struct map *judged)
+{
+    if (addr_is_virtual(to) || !rules_keep(s, to, judged))
         return false;
     for (size_t i = 0; i < s->caller_count; i++) {
-        if (!rules_keep(s->callers[i].rules, to))
+        if (!rules_keep(s->callers[i].rules, to, judged))
             return false;
     }
     return true;

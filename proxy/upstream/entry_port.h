@@ -7,8 +7,11 @@
 
 #include "mesh/base/addr.h"
 
+struct map;
 struct snapshot;
 
 /* True if every connection to `to` is forwarded to that address, whoever makes it and whichever
- * ServiceEntry it names. False for other ports, and while the rules of an entry are not known. */
-bool entry_port_keeps_destination(const struct snapshot *s, const struct addr *to);
+ * ServiceEntry it names. False for other ports, and while the rules of an entry are not known.
+ * `judged` keeps the verdict on each port, and must be empty for another snapshot. */
+bool entry_port_keeps_destination(const struct snapshot *s, const struct addr *to,
+                                  struct map *judged);

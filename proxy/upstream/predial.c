@@ -49,6 +49,7 @@ struct predials {
     pthread_mutex_t lock;
     struct map by_key; /* changed under the lock */
     atomic_uint socket_count;
+    struct map entry_ports; /* of the current snapshot; see entry_port.h */
 };
 
 static void put_half(char *out, const struct addr *a)
@@ -250,11 +251,12 @@ static bool is_routed(const struct worker *w, const struct addr *to)
     return is;
 }
 
-static bool is_relayed(struct worker *w, const struct addr *to)
+static bool is_relayed(struct predials *all, const struct addr *to)
 {
+    struct worker *w = all->worker;
     struct alias alias;
 
-    return w->snap && entry_port_keeps_destination(w->snap->root, to) &&
+    return w->snap && entry_port_keeps_destination(w->snap->root, to, &all->entry_ports) &&
            !aliases_find(&w->proxy->aliases, to, &alias);
 }
 
@@ -282,7 +284,7 @@ static void take_syn(struct predials *all, const struct syn *s)
     if (d)
         finish(d, SYN_PASS);
     if (s->to.family && !is_routed(all->worker, &s->to) &&
-        (is_to_alias || is_member(all->worker, &s->to) || is_relayed(all->worker, &s->to)) &&
+        (is_to_alias || is_member(all->worker, &s->to) || is_relayed(all, &s->to)) &&
         atomic_load_explicit(&all->socket_count, memory_order_relaxed) <
             MIN(LIMIT_PREDIALS, all->worker->proxy->admission.per_worker / 4))
         start(all, s, &key, is_to_alias);
@@ -335,6 +337,14 @@ void predial_init(struct worker *w, predial_failure_fn *on_failure)
     task_wake(&all->task, N_TIMER);
 }
 
+void predial_apply(struct worker *w)
+{
+    struct predials *all = w->slots[SLOT_PREDIAL];
+
+    if (all)
+        map_done(&all->entry_ports);
+}
+
 /* Closing the queue drops what it holds, so every SYN is passed first. */
 void predial_stop(struct worker *w)
 {
@@ -360,6 +370,7 @@ void predial_done(struct worker *w)
     if (!all)
         return;
     map_done(&all->by_key);
+    map_done(&all->entry_ports);
     (void)pthread_mutex_destroy(&all->lock);
     mem_free(all);
     w->slots[SLOT_PREDIAL] = NULL;

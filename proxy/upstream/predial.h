@@ -36,5 +36,6 @@ typedef void predial_failure_fn(struct worker *w, const struct predial_failure *
 
 /* Worker events. */
 void predial_init(struct worker *w, predial_failure_fn *on_failure);
+void predial_apply(struct worker *w);
 void predial_stop(struct worker *w);
 void predial_done(struct worker *w);
