@@ -70,7 +70,7 @@ def tokens(e: Edge, users: int, issuers: int) -> Job:
         spec: Spec = {"selector": EDGE, "jwtRules": [{"issuer": name, "jwks": public}]}
         documents += document("RequestAuthentication", name, spec)
     urls = paths(*(f"/?access_token={token(user, e.random.choice(list(keys)))}" for user in e.words(users)))
-    return guarded(e, documents, Load(e.random.choices(urls, k=Load.count), flags=("-c", 1, "-m", 32)))
+    return guarded(e, documents, Load(e.random.choices(urls, k=4000), 4000, ("-c", 1, "-m", 32)))
 
 
 def passwords(e: Edge) -> Job:

@@ -91,8 +91,8 @@ def report(e: Estate) -> Job:
 
 def watching(e: Estate, words: str) -> Job:
     """With the agents, which answer for their requests."""
-    e.mesh.wait_service(e.client, f"http://{e.service}:{e.ports[e.service]}/")
-    return Job(lambda: e.weft(words, e.service), e.daemons(), rounds=2)
+    e.mesh.wait_service(e.client, f"http://{e.service}:{e.ports[e.service]}/watched")
+    return Job(lambda: e.weft(words, "/watched"), e.daemons(), rounds=2)
 
 
 def rotation(e: Estate) -> Job:
@@ -166,8 +166,8 @@ add("command/ca-status", GROWS, HOSTS, lambda e: e.command("ca status", "ssuer")
 add("command/backup", GROWS, DOCUMENTS, backup)
 add("command/restore", GROWS, DOCUMENTS, restore)
 add("command/report", GROWS, DOCUMENTS, report)
-add("command/tap", GROWS, SERVICES, lambda e: watching(e, f"tap --service {e.service} --count 1"))
-add("command/top", GROWS, SERVICES, lambda e: watching(e, f"top --service {e.service} --count 1 --interval 1s"))
+add("command/tap", GROWS, SERVICES, lambda e: watching(e, f"tap --service {e.service} --path /watched --count 1"))
+add("command/top", GROWS, SERVICES, lambda e: watching(e, f"top --service {e.service} --paths"))
 add("command/failures", GROWS, SERVICES, lambda e: e.command("failures --all -o json"))
 add("command/join", SMALL_CHANGE, HOSTS, join)
 add("command/apply-and-delete", GROWS, SITES, apply_all)

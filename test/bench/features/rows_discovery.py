@@ -5,10 +5,10 @@ import socket
 import struct
 
 from features import clients
-from features.row import FLAT, GROWS, Job, Rows
-from features.scene import expect
+from features.row import FLAT, GROWS, SMALL_CHANGE, Job, Rows
+from features.scene import Scene, expect
 from features.scene_estate import CONSUL_PORT, OUTSIDE, SERVICES, Estate
-from mesh import NAMESERVER
+from mesh import NAMESERVER, Host
 
 LOOK_UPS = 1000
 CAPTURED, CONSUL_DNS = (NAMESERVER, 53), ("127.0.0.1", 8600)
@@ -45,11 +45,11 @@ def consul(e: Estate, path: str, expected: str, times: int) -> Job:
     return Job(work, [e.client.agent], times)
 
 
-def register(e: Estate) -> Job:
-    names = e.words(e.size)
+def register(scene: Scene, host: Host, count: int) -> Job:
+    names = scene.words(count)
 
     def work() -> None:
-        client = clients.http_client(e.client, "127.0.0.1", CONSUL_PORT)
+        client = clients.http_client(host, "127.0.0.1", CONSUL_PORT)
         for i, name in enumerate(names):
             body = json.dumps({"Name": name, "Port": 10000 + i})
             expect(clients.ask(client, "PUT /v1/agent/service/register", body), "status 200")
@@ -57,9 +57,9 @@ def register(e: Estate) -> Job:
         for name in names:
             expect(clients.ask(client, f"PUT /v1/agent/service/deregister/{name}"), "status 200")
         client.close()
-        e.rest()
+        scene.rest()
 
-    return Job(work, [e.client.agent], rounds=1)
+    return Job(work, [scene.mesh[host.name].agent], rounds=1)
 
 
 rows = Rows(Estate)
@@ -73,4 +73,4 @@ add("consul/catalog-service", FLAT, SERVICES, lambda e: consul(e, f"catalog/serv
 add("consul/catalog", GROWS, SERVICES, lambda e: consul(e, "catalog/services", e.service, 50))
 add("consul/all-checks", GROWS, SERVICES, lambda e: consul(e, "health/state/any", "passing", 20))
 add("consul/node", GROWS, SERVICES, lambda e: consul(e, "catalog/node/apps", e.service, 20))
-add("consul/register", GROWS, (10, "registrations"), register)
+add("consul/register", SMALL_CHANGE, SERVICES, lambda e: register(e, e.client, 3))

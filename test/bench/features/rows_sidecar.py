@@ -4,12 +4,14 @@ import nginx
 from features import clients
 from features.documents import allow_list, rule, strict
 from features.row import FLAT, GROWS, Job, Rows
+from features.rows_discovery import register
 from features.scene import Scene, expect
+from features.scene_estate import CONSUL_PORT
 from growth_shapes import HTTP_PORT, document, policy
 from mesh import Process
 
 CLIENT = "cluster.local/ns/default/sa/client"
-REQUESTS, CONNECTIONS = 3000, 200
+REQUESTS, CONNECTIONS = 2000, 200
 WEB_SERVER = """keepalive_requests 1000000; client_body_buffer_size 1m;
     server { listen 8080; listen 8081; location / { return 200 ok; }
         location /sink { proxy_pass http://127.0.0.1:8080/; } }"""
@@ -26,7 +28,7 @@ class Pair(Scene):
         nginx.start(self.web, 8080, WEB_SERVER)
         nginx.start(self.partner, 80, "keepalive_requests 1000000; server { listen 80; return 200 ok; }")
         self.web.service("web", 8080, protocol="http").service("db", 8081, protocol="tcp").join()
-        self.client.service("client", 8080).join()
+        self.client.service("client", 8080).settings(workers=1, consul_api=f"127.0.0.1:{CONSUL_PORT}").join()
         self.apply(strict())
         for url in ("http://web:8080/", "http://db:8081/"):
             m.wait_service(self.client, url)
@@ -86,3 +88,4 @@ add("sidecar/outside-request", FLAT, (200, "hosts"), lambda p: outside_hosts(p, 
 add("sidecar/outside-connection", FLAT, (200, "hosts"), lambda p: outside_hosts(p, CONNECTIONS, CONNECTIONS))
 add("sidecar/idle-connections", FLAT, (30, "connections"), idle_connections)
 add("sidecar/upload", GROWS, (90, "KB"), transfer)
+add("consul/register-many", GROWS, (10, "services"), lambda p: register(p, p.client, p.size))

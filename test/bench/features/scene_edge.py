@@ -27,7 +27,7 @@ defaults
 @dataclasses.dataclass
 class Load:
     urls: list[str]
-    count: int = 4000
+    count: int = 2000
     flags: tuple[object, ...] = ("-c", 4, "-m", 8)
     said: str = ""  # by h2load
 
