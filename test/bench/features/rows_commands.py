@@ -1,6 +1,5 @@
 """The commands for a mesh. A row has the time of the command and of the server."""
 
-import json
 import shutil
 
 from features.documents import DOMAIN, outside, site
@@ -8,7 +7,7 @@ from features.row import FLAT, GROWS, SMALL_CHANGE, Control, Job, Rows
 from features.scene import expect
 from features.scene_estate import DOCUMENTS, HOSTS, REVISIONS, SERVICES, SITES, TOKENS, Estate
 from growth_shapes import EDGE, document, policy
-from mesh import Failed, binary
+from mesh import binary, wait_until
 
 
 def preview(e: Estate, documents: str) -> Job:
@@ -96,12 +95,16 @@ def watching(e: Estate, words: str) -> Job:
 
 
 def rotation(e: Estate) -> Job:
+    """Of the issuer. Its last stage would wait for the hosts that are away."""
+
+    def renewed() -> int:
+        return int(e.apps.agent.text().count("certificate renewed"))
+
     def work() -> None:
-        before = e.api("GET /v1/authority")
+        before = renewed()
         e.weft("ca rotate")
+        wait_until("each service has a new certificate", lambda: renewed() - before >= len(e.services), 120)
         e.rest()
-        if json.loads(e.api("GET /v1/authority"))["issuer"] == json.loads(before)["issuer"]:
-            raise Failed("the issuer is the same")
 
     return Job(work, e.daemons(), rounds=1)
 

@@ -36,7 +36,7 @@ class EnvoyEdge(Scene):
         self.rest()
 
     def change(self, documents: str, effect: str) -> None:
-        expect(str(self.mesh.api("POST", "/v1/apply", documents)), "configured")
+        expect(str(self.mesh.api("POST", "/v1/apply", documents)), "changed")
         self.reaches(effect)
 
 
@@ -68,6 +68,7 @@ def export(e: EnvoyEdge) -> Job:
     folder = e.edge.dir / "exported"
 
     def work() -> None:
+        folder.mkdir()
         e.weft(f"export xds {folder}", on=e.edge)
         expect("".join(file.read_text() for file in folder.glob("*.json")), f"{e.name}.{DOMAIN}")
         shutil.rmtree(folder)

@@ -21,9 +21,16 @@ class Proxyless(Scene):
 
     def build(self) -> None:
         m = self.mesh
+        self.server.stop()
+        with open(self.control.config / "server.ini", "a") as settings:
+            settings.write("service_jwt_issuer = https://id.example.test\n")
+        m.start_server()
+        self.weft("ca jwks")  # waits for the key
         m.host("web").service("web", 9000, protocol="grpc").app("web", 9000, PEER, "serve", 9000, "web").join()
         self.shop = m.host("shop").settings(workers=1)
-        self.shop.service("orders", None, run_as=USER, direct_grpc="true", workload_api="true")
+        self.shop.service(
+            "orders", None, run_as=USER, direct_grpc="true", workload_api="true", **{"jwt.vault": "vault"}
+        )
         for i, name in enumerate(self.words(self.scaled(SERVICES))):
             self.shop.service(name, 10000 + i, protocol="grpc")
         self.shop.join()
@@ -82,4 +89,4 @@ add = rows.add
 add("xds/grpc-subscribe", GROWS, SERVICES, subscribe)
 add("xds/grpc-route", SMALL_CHANGE, SERVICES, route)
 add("api/workload-certificate", FLAT, SERVICES, lambda p: identity(p, "FetchX509SVID"))
-add("api/workload-jwt", FLAT, SERVICES, lambda p: identity(p, "FetchJWTSVID", p.word()))
+add("api/workload-jwt", FLAT, SERVICES, lambda p: identity(p, "FetchJWTSVID", "vault"))

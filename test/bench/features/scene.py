@@ -16,7 +16,7 @@ from mesh import PYTHON, Failed, Host, Mesh, Process, binary, wait_until
 HERE = pathlib.Path(__file__).resolve().parent
 FIRST_PORT = 9000  # of app.py
 PATIENCE_SECONDS = 120
-QUIET_SECONDS, QUIET_MS = 0.15, 3  # daemons have finished if they spend less than this
+QUIET_SECONDS = 0.15
 
 
 def expect(text: str, *parts: str) -> None:
@@ -26,6 +26,8 @@ def expect(text: str, *parts: str) -> None:
 
 
 class Scene:
+    quiet_ms = 3  # a daemon has finished its work if it spends less than this in QUIET_SECONDS
+
     def __init__(self, stack: contextlib.ExitStack, seed: int, scale: int) -> None:
         self.mesh = stack.enter_context(Mesh())
         self.seed, self.scale, self.size = seed, scale, 0
@@ -95,7 +97,7 @@ class Scene:
         def is_quiet() -> bool:
             before = list(map(usage.cpu_ms, pids))
             time.sleep(QUIET_SECONDS)
-            return all(usage.cpu_ms(pid) - was < QUIET_MS for pid, was in zip(pids, before))
+            return all(usage.cpu_ms(pid) - was < self.quiet_ms for pid, was in zip(pids, before))
 
         wait_until("the daemons are idle", is_quiet, PATIENCE_SECONDS, every=0)
 

@@ -8,6 +8,8 @@ SERVICES: Size = (20, "services")
 
 
 class Services(Scene):
+    quiet_ms = 15  # the checks go on
+
     def build(self) -> None:
         self.names = self.words(self.scaled(SERVICES))
         self.name = self.random.choice(self.names)
