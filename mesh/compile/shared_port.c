@@ -1,5 +1,6 @@
 #include "mesh/compile/shared_port.h"
 
+#include "mesh/base/bounded.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/schema/role.h"
 
@@ -32,7 +33,7 @@ struct shared_port shared_port_of(struct compiler *b, const struct local_service
     for (const struct local_service *name = s; name; name = next_name(b, s, &at)) {
         p.names =
             compile_room(&b->tmp, p.names, p.count, &cap, sizeof(const struct local_service *));
-        p.names[p.count++] = name;
+        NEXT_SLOT(p.names, p.count, cap) = name;
     }
     return p;
 }
