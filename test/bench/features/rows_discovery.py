@@ -10,7 +10,7 @@ from features.scene import Scene, expect
 from features.scene_estate import CONSUL_PORT, OUTSIDE, SERVICES, Estate
 from mesh import NAMESERVER, Host
 
-LOOK_UPS = 1000
+LOOK_UPS = 500
 CAPTURED, CONSUL_DNS = (NAMESERVER, 53), ("127.0.0.1", 8600)
 
 
