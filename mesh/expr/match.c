@@ -27,6 +27,7 @@
 
 struct regex {
     pcre2_code *code;
+    bool is_anchored;
 };
 
 /* ---- compiled expressions ---- */
@@ -69,6 +70,7 @@ static struct regex *regex_make(struct str pattern, uint32_t options, struct err
     if (code) {
         r = MEM_NEW(struct regex);
         r->code = code;
+        r->is_anchored = options & PCRE2_ANCHORED;
     }
     buf_done(&text);
     return r;
@@ -164,10 +166,12 @@ enum match_result regex_match(const struct regex *r, struct str subject)
     struct matcher *m = matcher();
     int status = pcre2_match(r->code, (PCRE2_SPTR)(subject.p ? subject.p : ""), subject.n, 0, 0,
                              m->match, m->limits);
+    const PCRE2_SIZE *found = pcre2_get_ovector_pointer(m->match);
 
-    if (status == PCRE2_ERROR_NOMATCH)
-        return MATCH_NO;
-    return status >= 0 ? MATCH_YES : MATCH_FAILED;
+    if (status < 0)
+        return status == PCRE2_ERROR_NOMATCH ? MATCH_NO : MATCH_FAILED;
+    /* The interpreter also anchors an expression at bytes that are no UTF-8. */
+    return !r->is_anchored || (found[0] == 0 && found[1] == subject.n) ? MATCH_YES : MATCH_NO;
 }
 
 /* ---- substitution ---- */
