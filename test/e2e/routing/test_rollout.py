@@ -138,8 +138,8 @@ def test_a_version_that_only_redirects_is_taken_back(m):
 
 
 def test_a_version_that_drops_connections_is_taken_back_although_retries_hide_it(m):
-    flags = ("--steps", "50,100", "--each", "10s", "--max-p95", "1m")
-    done = rollout(m, *VERSIONS, *flags, url=WEB + "at/v2/close/10")
+    flags = ("--steps", "50,100", "--each", "5s", "--max-p95", "1m")
+    done = rollout(m, *VERSIONS, *flags, url=WEB + "at/v2/close/4")
     assert done.returncode == 11 and "v2 drops the connection" in done.stderr, done.stdout + done.stderr
     assert "100%" not in done.stdout
 
