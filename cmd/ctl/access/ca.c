@@ -355,8 +355,18 @@ static int rotate_run(const struct args *a)
 
 static int next_run(const struct args *a)
 {
-    return change(a, "/v1/authority/next",
-                  args_has(a, "force") ? STR("{\"force\":true}") : STR("{}"), 0);
+    struct json_writer w;
+    struct buf body;
+    int code;
+
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    w = json_writer(&body);
+    json_object(&w, NULL);
+    json_flag(&w, "force", args_has(a, "force"));
+    json_end(&w);
+    code = change(a, "/v1/authority/next", buf_str(&body), 0);
+    buf_done(&body);
+    return code;
 }
 
 static int back_run(const struct args *a)

@@ -3,12 +3,15 @@
 
 #include "cmd/server/api/api.h"
 #include "cmd/server/state/module.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 
 static void add_row(const struct api_route *route, struct api_route **all, size_t *count)
 {
-    *all = mem_realloc(*all, (*count + 1) * sizeof(*route));
-    (*all)[(*count)++] = *route;
+    const size_t room = *count + 1;
+
+    *all = mem_realloc(*all, room * sizeof(*route));
+    NEXT_SLOT(*all, *count, room) = *route;
 }
 
 struct api_route *api_routes_new(void)
