@@ -44,7 +44,7 @@ def main() -> int:
         print(*(row.name for row in rows), sep="\n")
         return 0
     os.environ["WEFT_BIN"] = os.path.abspath(args.binary)
-    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
+    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, resource.RLIM_INFINITY))
     version = subprocess.check_output([binary(), "version"], text=True).strip()
     print(f"{version}, seed {args.seed}\n", flush=True)
     results, began = [], time.monotonic()

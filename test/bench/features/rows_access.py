@@ -11,7 +11,7 @@ from features.scene_edge import BACKEND, PASS, SITE, Edge, Load, paths
 from growth_shapes import EDGE, Spec, document, policy
 from jwt import encode
 
-PASSWORD, PASSWORD_HASH = "U*U", "$2y$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyoeW"
+PASSWORD, PASSWORD_HASH = "U*U", "$2y$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
 WITHOUT: Control[Edge] = Control("without", Edge.without_feature, is_peer=False)
 
 

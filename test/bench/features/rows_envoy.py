@@ -65,7 +65,9 @@ def start(e: EnvoyEdge) -> Job:
 
 
 def export(e: EnvoyEdge) -> Job:
+    """The server exports nothing for an Envoy that is connected."""
     folder = e.edge.dir / "exported"
+    e.envoy.stop()
 
     def work() -> None:
         folder.mkdir()

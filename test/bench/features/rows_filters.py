@@ -1,5 +1,8 @@
 """What a gateway does to requests on their way: edits, extensions, copies and records."""
 
+import resource
+
+import usage
 from features.documents import gateway, outside, provider, routes, telemetry
 from features.row import FLAT, GROWS, Control, Job, Rows
 from features.rows_access import WITHOUT
@@ -52,6 +55,11 @@ def scripts(e: Edge) -> Job:
 
 
 def module(e: Edge) -> Job:
+    # The engine reserves more addresses than the limit on memory allows, and uses few of them.
+    limits = resource.prlimit(e.edge.agent.pid, resource.RLIMIT_DATA)
+    for pid in usage.family(e.edge.agent.pid):
+        resource.prlimit(pid, resource.RLIMIT_DATA, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
+    e.undo.callback(resource.prlimit, e.edge.agent.pid, resource.RLIMIT_DATA, limits)
     spec = {"selector": EDGE, "url": f"file://{ROOT}/build/tester.wasm"}
     e.publish(document("WasmPlugin", "tester", spec, EXTENSIONS))
     wait_until("the module runs", lambda: e.check("/", "status 200", "x-seen: yes"))
