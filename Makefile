@@ -96,7 +96,7 @@ FLAGS_asan    := -O1 -g1 -fno-omit-frame-pointer -fsanitize=address,undefined -f
 FLAGS_tsan    := -O1 -g -fno-omit-frame-pointer -fsanitize=thread
 FLAGS_coverage := -O0 --coverage -fdata-sections -Wno-uninitialized
 FLAGS_fuzz    := -O1 -g -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -DFUZZING
-CFLAGS_ALL     = -std=gnu17 -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_RELEASED='"$(RELEASED)"' \
+CFLAGS_ALL     = -std=gnu2x -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_RELEASED='"$(RELEASED)"' \
     -I. $(MBEDINC) -MMD -MP $(WARN) $(FLAGS_$(MODE)) $(CFLAGS)
 
 # The code that a call passes. GUIDED=1 optimizes it as a whole, and with a profile; that needs gcc and -O2.

@@ -185,7 +185,7 @@ static bool looks_cut(struct str s)
 
 static int parse_parts(struct str rest, struct token *t, struct err *err)
 {
-    uint8_t sum[SUM_BYTES];
+    uint8_t sum[SUM_BYTES] = {};
     struct str part;
     bool more;
 

@@ -169,7 +169,7 @@ static enum upstream_state refused(struct upstream *u, bool has_answered)
 
 /* Nothing was sent, so the endpoint's next callers go elsewhere first. With outlierDetection its rule decides on those who
  * refuse at once; nobody waits for the others. */
-static enum upstream_state unreachable(struct upstream *u, enum outcome why, struct str failure)
+static enum upstream_state not_reached(struct upstream *u, enum outcome why, struct str failure)
 {
     if (u->is_withdrawn)
         return refused(u, why == OUTCOME_CONNECT_FAILED);
@@ -327,13 +327,13 @@ static enum upstream_state on_connect(struct upstream *u)
     enum io_step step = io_connected(&u->io);
 
     if (step == IO_AGAIN)
-        return u->timed_out ? unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("connecting took too long"))
+        return u->timed_out ? not_reached(u, OUTCOME_CONNECT_TIMEOUT, STR("connecting took too long"))
                             : UPSTREAM_CONNECT;
     if (step != IO_OK) {
         char why[100];
 
         snprintf(why, sizeof(why), "delayed connect error: %.*s", STR_ARG(io_failure(&u->io))); /* as Envoy says it */
-        return unreachable(u, OUTCOME_CONNECT_FAILED, str_from(why));
+        return not_reached(u, OUTCOME_CONNECT_FAILED, str_from(why));
     }
     if (u->tunnel_tls)
         return UPSTREAM_ASK;
@@ -353,8 +353,8 @@ static enum upstream_state on_hello(struct upstream *u)
     if (step == IO_OK)
         return established(u);
     if (step != IO_AGAIN)
-        return unreachable(u, OUTCOME_UPSTREAM_TLS, STR("the endpoint has closed the connection during the handshake"));
-    return u->timed_out ? unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("the TLS handshake took too long")) : UPSTREAM_HELLO;
+        return not_reached(u, OUTCOME_UPSTREAM_TLS, STR("the endpoint has closed the connection during the handshake"));
+    return u->timed_out ? not_reached(u, OUTCOME_CONNECT_TIMEOUT, STR("the TLS handshake took too long")) : UPSTREAM_HELLO;
 }
 
 static enum upstream_state greeted(struct upstream *u)
@@ -419,9 +419,9 @@ static enum upstream_state await_kept(struct upstream *u, enum io_step step)
     if (u->timed_out || u->kept.has_second_failed)
         peer_stream_timed_out(u);
     if (u->timed_out)
-        return unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("connecting took too long"));
+        return not_reached(u, OUTCOME_CONNECT_TIMEOUT, STR("connecting took too long"));
     if (has_failed && u->is_first_stream)
-        return unreachable(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
+        return not_reached(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
     if (!has_failed && !is_overdue && !peer_has_second(u))
         return u->state;
     wait = find_transport(u, &transport);
@@ -473,9 +473,9 @@ static enum upstream_state on_labels(struct upstream *u)
             break;
         step = io_read(&u->io, &u->early, (size > 0 ? size : 2) - have, &n);
         if (step == IO_AGAIN)
-            return u->timed_out ? unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("the other agent does not say who answers")) : UPSTREAM_LABELS;
+            return u->timed_out ? not_reached(u, OUTCOME_CONNECT_TIMEOUT, STR("the other agent does not say who answers")) : UPSTREAM_LABELS;
         if (step != IO_OK)
-            return unreachable(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
+            return not_reached(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
     }
     bytes_done(&u->early);
     if (u->asks_labels)
@@ -500,7 +500,7 @@ static enum upstream_state identify(struct upstream *u)
     u->peer_cert = STR_NONE;
     u->peer_uri = str_copy(tls_peer_uri(u->io.tls));
     if (!is_expected(u))
-        return unreachable(u, OUTCOME_UPSTREAM_TLS,
+        return not_reached(u, OUTCOME_UPSTREAM_TLS,
                            STR("the host at this address has no service at this port"));
     u->tls_version = tls_version(u->io.tls);
     u->tls_cipher = tls_cipher(u->io.tls);
@@ -526,7 +526,7 @@ static enum upstream_state on_handshake(struct upstream *u)
     switch (io_handshake(&u->io)) {
     case IO_AGAIN:
         return u->timed_out
-                   ? unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("the TLS handshake took too long"))
+                   ? not_reached(u, OUTCOME_CONNECT_TIMEOUT, STR("the TLS handshake took too long"))
                    : UPSTREAM_HANDSHAKE;
     case IO_OK:
         worker_count_handshake(u->worker, u->io.tls);
@@ -540,7 +540,7 @@ static enum upstream_state on_handshake(struct upstream *u)
         stat_add(&u->worker->live.handshakes_failed, 1);
         if (tls_was_greeted(u->io.tls))
             return greeted(u);
-        return unreachable(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
+        return not_reached(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
     }
     return UPSTREAM_CLOSED;
 }

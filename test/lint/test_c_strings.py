@@ -7,7 +7,7 @@ import c_strings
 import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
-FLAGS = ["-std=gnu17", "-D_GNU_SOURCE", f"-I{ROOT}"]
+FLAGS = ["-std=gnu2x", "-D_GNU_SOURCE", f"-I{ROOT}"]
 SOURCE = """
 #include <stdio.h>
 #include <unistd.h>
