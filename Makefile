@@ -63,7 +63,7 @@ WARN   := -Wall -Wextra -Wformat=2 -Wshadow -Wconversion -Wcast-qual -Wwrite-str
 PROBED := $(shell systemd/hardening.sh $(CC))
 FORTIFY := $(shell systemd/build/fortify.sh $(CC))
 HARDEN  = -fstack-protector-strong -fstack-clash-protection $(if $(filter -O0,$(OPTIMIZE)),,$(FORTIFY)) -fPIE $(PROBED)
-LINK   := -pie -Wl,-z,relro,-z,now,-z,noexecstack
+LINK   := -pie -Wl,--build-id,-z,relro,-z,now,-z,noexecstack
 # The libraries of systemd/build/libraries.txt whose column MAKE matches the pattern.
 listed = $(addprefix -l,$(subst $(comma), ,$(shell TLS=$(TLS) systemd/build/libraries.sh $(FOR) \
     | awk '$$4 ~ /$1/ { print $$3 }')))

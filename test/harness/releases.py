@@ -8,6 +8,7 @@ A variable such as $WEFT_E71A6972 may name a program of that release, which is t
 import fcntl
 import functools
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -86,7 +87,9 @@ def make_old(commit, *words):
 
 
 def old_package(commit):
-    return tree_of(commit) / make_old(commit, f"DEPS={DEPS}", "deb-package").split()[-1]
+    """Its dependencies are looked up among Debian's libraries first, as in systemd/debian/rules."""
+    libraries = f"LD_LIBRARY_PATH=/lib/{platform.machine()}-linux-gnu"
+    return tree_of(commit) / make_old(commit, f"DEPS={DEPS}", libraries, "deb-package").split()[-1]
 
 
 @functools.cache
