@@ -44,15 +44,12 @@ members() { # GROUP
         echo dbus git jq lintian mandoc mmdebstrap rpm systemd systemd-container systemd-sysv
         echo chromium fonts-inter haproxy keepalived knot knot-dnsutils pebble prometheus python3-grpcio serf
         echo alertmanager-irc-relay lexicon tinyproxy-bin varnish wireguard-go wireguard-tools
-        echo default-jdk-headless maven python3-pip
-        command -v go >/dev/null || echo golang-go
-        command -v npm >/dev/null || echo nodejs npm
+        echo python3-pip
         ;;
     # For make check-long: virtual machines, dnf, and the libraries of earlier releases.
     long) echo cpio dnf e2fsprogs libmnl-dev libnftables-dev patchelf qemu-system-arm qemu-system-x86 qemu-user-static ;;
     sites) echo docker-registry git python3-django skopeo ;; # for make check-long-sites
     deploy) echo default-jdk-headless gunicorn python3-django sudo ;; # for make check-long-deploy
-    peers) echo default-jdk-headless maven python3-pip ;; # for make check-long-peers
     databases) # for make check-long-databases
         echo patroni postgresql python3-etcd python3-psycopg2 redis-server
         echo default-jdk-headless libhikaricp-java libpostgresql-jdbc-java libslf4j-java
@@ -149,6 +146,15 @@ download_for_tests() {
     done
 }
 
+# Debian's versions of these are too old for the peers of the tests.
+require_version() { # NAME VERSION COMMAND...
+    name=$1 least=$2
+    shift 2
+    found=$("$@" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | head -n 1)
+    [ "$action" = apt-install ] || dpkg --compare-versions "${found:-0}" ge "$least" ||
+        die "these tests need $name $least or later in PATH${found:+, and found $found}"
+}
+
 action=${1:-}
 # apt-install is what sudo runs. Unlike install, it writes nothing into the tree.
 case $action in check | install | apt-install) shift ;; *) die "usage: systemd/packages.sh check|install GROUP..." ;; esac
@@ -189,4 +195,11 @@ if [ -n "$want" ]; then
     done
 fi
 
-case " $* " in *" test "*) [ "$action" != install ] || [ -n "$sudo" ] || download_for_tests ;; esac
+case " $* " in *" test "*)
+    require_version Go 1.27 go version
+    require_version Java 25 javac --version
+    require_version Maven 3.10 mvn --version
+    require_version Node.js 26 node --version
+    [ "$action" != install ] || [ -n "$sudo" ] || download_for_tests
+    ;;
+esac

@@ -4,15 +4,15 @@
 #
 #   FRESH="bookworm trixie" test/fresh.sh      which releases (both is the default); needs root and debootstrap
 #   FRESH_AS=container test/fresh.sh           which rows: root, user (with sudo, in a path with a space), container; all by default
-#   FRESH_TESTS=no test/fresh.sh               without make check; FRESH_TESTS=all adds the other groups of CI
+#   FRESH_TESTS=no test/fresh.sh               without make check
 #   FRESH_KEEP=1 test/fresh.sh                 keeps the root in which a step failed
 #   test/fresh.sh --in trixie "make -k lint"   updates the clone in that root and runs a command there; ONLINE=1 gives it the network
 #
 # What this shows and `make check` cannot: a package that systemd/packages.sh forgets, a tool that is only on the developer's machine,
 # another release's compiler, libraries and python. Each root is unpacked from a tarball that is made once
 # (build/fresh/SUITE.tar, remove it to make it anew), lives in mount and process namespaces of its own and is deleted at
-# the end: whatever happens, no mount and no process stays. What installs packages reaches nothing but the Debian mirrors and the
-# registries of npm, Go, Maven and PyPI, whose names alone resolve; all else runs without any network.
+# the end: whatever happens, no mount and no process stays. What installs packages reaches nothing but the Debian mirrors,
+# whose names alone resolve; all else runs without any network.
 # A log per release and row: build/fresh/SUITE-ROW.log.
 set -eu
 cd "$(dirname "$0")/.."
@@ -156,13 +156,6 @@ build() { # SUITE
     if [ "${FRESH_TESTS:-}" != no ]; then
         ONLINE=1 step "$suite" "packages of check" "systemd/packages.sh install check" &&
             step "$suite" "make check" "CI=true make check" || return 1
-    fi
-    if [ "${FRESH_TESTS:-}" = all ]; then
-        ONLINE=1 step "$suite" "make deps" "make deps" || return 1
-        resolve "$suite" "$(run "$suite" "npm config get registry")" https://proxy.golang.org https://repo.maven.apache.org \
-            https://pypi.org https://files.pythonhosted.org
-        ONLINE=1 step "$suite" "make programs" "make programs" &&
-            step "$suite" "the groups of CI" "test/run/groups.py --ci" || return 1
     fi
     ONLINE=1 step "$suite" "packages for a .deb" \
         "systemd/packages.sh install package && apt-get -q=2 -y --no-install-recommends install lintian" || return 1

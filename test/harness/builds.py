@@ -2,11 +2,9 @@
 
 import hashlib
 import pathlib
-import re
 import shutil
 import subprocess
 
-import conda
 from mesh import APPS, ROOT, Failed, making
 
 
@@ -24,12 +22,6 @@ def compiled(source: pathlib.Path, name: str, *flags: str) -> pathlib.Path:
                 subprocess.run(["cc", "-O2", "-Wall", "-o", fresh, source, *flags], check=True)
                 fresh.replace(out)
     return out
-
-
-def go() -> pathlib.Path | str:
-    """The machine's Go, or that of conda-forge if it is older than 1.26, as Debian's is."""
-    minor = re.search(r"go1\.(\d+)", subprocess.getoutput("go version"))
-    return "go" if minor and int(minor[1]) >= 26 else conda.program("go", "go-nocgo>=1.24")
 
 
 def built(name: str, *commands: list) -> pathlib.Path:

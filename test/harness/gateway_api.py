@@ -45,8 +45,8 @@ def programs() -> pathlib.Path:
     flags = ["-buildvcs=false", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w"]  # compiles faster
     return builds.built(
         "gateway_api",
-        [builds.go(), "test", "-c", "-vet=off", *flags, "-o", "suite"],
-        [builds.go(), "build", *flags, "sigs.k8s.io/gateway-api/conformance/echo-basic"],
+        ["go", "test", "-c", "-vet=off", *flags, "-o", "suite"],
+        ["go", "build", *flags, "sigs.k8s.io/gateway-api/conformance/echo-basic"],
     )
 
 

@@ -3,7 +3,6 @@
 import hashlib
 import json
 import pathlib
-import re
 import select
 import shutil
 import subprocess
@@ -13,14 +12,14 @@ from mesh import APPS, PATIENCE, PYTHON, ROOT, Failed, Host, making, wait_until
 
 SOURCES = APPS / "grpc"
 BUILT = ROOT / "build/grpc"
-GRPCIO = "grpcio==1.85.1"
+GRPCIO = "grpcio==1.86.1"
 COPY_JARS = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 LIBRARIES = ("go", "java", "python")
 
 
 def run(folder: pathlib.Path, *argv) -> str:
     if not shutil.which(argv[0]):
-        raise Failed(f"{argv[0]} is missing; make deps installs it")
+        raise Failed(f"{argv[0]} is missing; see docs/development/testing.md")
     done = subprocess.run(argv, cwd=folder, capture_output=True, text=True)
     if done.returncode:
         raise Failed(f"{argv[0]} in {folder}: {(done.stdout + done.stderr)[-2000:]}")
@@ -43,9 +42,7 @@ def built(name: str, sources: list[pathlib.Path], build: Callable[[pathlib.Path]
 
 
 def go(*tags: str) -> list:
-    minor = int(re.search(r"go1\.(\d+)", run(ROOT, "go", "version"))[1])
-    needed = int(re.search(r"^go 1\.(\d+)", (SOURCES / "go/go.mod").read_text(), re.M)[1])
-    flags = [f"-modfile={'go' if minor >= needed else 'debian'}.mod", f"-tags={','.join(tags)}", "-buildvcs=false"]
+    flags = [f"-tags={','.join(tags)}", "-buildvcs=false"]
     flags += ["-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w"]  # compiles faster
 
     def build(folder):
@@ -57,7 +54,7 @@ def go(*tags: str) -> list:
 def java() -> list:
     def build(folder):
         run(folder, "mvn", "-q", "-B", COPY_JARS, "-DoutputDirectory=jars")
-        run(folder, "javac", "--release", "17", "-proc:none", "-cp", "jars/*", "Peer.java")
+        run(folder, "javac", "--release", "25", "-proc:none", "-cp", "jars/*", "Peer.java")
 
     folder = built("java", list((SOURCES / "java").iterdir()), build)
     flags = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xmx300m"]

@@ -1,15 +1,16 @@
 """Peers that are written for Node.js: their modules are installed by npm into build/npm, once. `make programs` does it ahead."""
 
-import os
 import shutil
 import subprocess
 
 import pytest
 from mesh import ROOT, making, wait_until
 
-MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8", "oidc-provider@8.8", "@opentelemetry/otlp-transformer@0.203")
-BROWSER_MODULES = ("playwright-core@1.56", "axe-core@4.11")
-OPENAPI_MODULES = ("@redocly/cli@2.77.0", "openapi-typescript@7.13.0", "openapi-fetch@0.17.0", "typescript@5.9.3")
+# Later versions of otlp-transformer cannot decode messages.
+MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8", "oidc-provider@9.17", "@opentelemetry/otlp-transformer@0.203")
+BROWSER_MODULES = ("playwright-core@1.66", "axe-core@4.14")
+# openapi-typescript needs TypeScript 5.
+OPENAPI_MODULES = ("@redocly/cli@2.101.1", "openapi-typescript@7.13.0", "openapi-fetch@0.17.0", "typescript@5.9.3")
 WHERE = ROOT / "build" / "npm"
 BROWSER_WHERE = ROOT / "build" / "npm-browser"
 OPENAPI_WHERE = ROOT / "build" / "npm-openapi"
@@ -18,17 +19,17 @@ ENV = {"NODE_PATH": str(WHERE / "node_modules")}
 
 def install(modules, where, without):
     if shutil.which("npm") is None:
-        if os.environ.get("CI") == "true":
-            pytest.fail("npm is missing; make deps installs it")
-        pytest.skip(f"npm is missing (apt-get install npm): {without}")
+        pytest.fail(f"npm is missing: {without}")
     with making(where):
-        if all((where / "node_modules" / m.rsplit("@", 1)[0] / "package.json").exists() for m in modules):
+        stamp = where / "installed.txt"
+        if stamp.exists() and stamp.read_text() == " ".join(modules):
             return where
         where.mkdir(parents=True, exist_ok=True)
         done = subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(where), *modules],
                               capture_output=True, text=True, timeout=180)
         if done.returncode:
             pytest.fail(f"npm install {' '.join(modules)}: {done.stderr[-1500:]}; is its registry in reach?")
+        stamp.write_text(" ".join(modules))
     return where
 
 
@@ -52,6 +53,6 @@ def node(host, script, *argv, port):
 
 
 if __name__ == "__main__":
-    install(MODULES, WHERE, "make deps installs it")
-    install(BROWSER_MODULES, BROWSER_WHERE, "make deps installs it")
-    install(OPENAPI_MODULES, OPENAPI_WHERE, "make deps installs it")
+    install(MODULES, WHERE, "install Node.js")
+    install(BROWSER_MODULES, BROWSER_WHERE, "install Node.js")
+    install(OPENAPI_MODULES, OPENAPI_WHERE, "install Node.js")

@@ -15,8 +15,8 @@ tsc=build/typescript/node_modules/.bin/tsc
 # Debian's eslint is too old for the syntax of these scripts.
 install_tools() {
     npm_install="npm install --loglevel=error --no-audit --no-fund --ignore-scripts --prefix"
-    [ -x $eslint ] || $npm_install build/eslint eslint@9.39 @eslint/js@9.39 globals@16
-    [ -x $tsc ] || $npm_install build/typescript typescript@5.9
+    [ -x $eslint ] || $npm_install build/eslint eslint@10.17 @eslint/js@10.0 globals@17
+    [ -x $tsc ] || $npm_install build/typescript typescript@7.1
 }
 
 if [ "${1:-}" = --install ]; then
@@ -70,7 +70,7 @@ run "$new" '^test/(bench/(joined|figures|turns|breadth|(pairs|features)/.*)|harn
     --allow-untyped-calls --follow-imports=silent --ignore-missing-imports --cache-dir build/mypy/bench || code=1
 scripts=$(echo "$new" | grep '\.js$' || true)
 if [ -n "$scripts" ] && ! command -v npm >/dev/null; then
-    echo "skipped: eslint needs npm (apt-get install npm)"
+    echo "skipped: eslint needs Node.js 26"
 elif [ -n "$scripts" ]; then
     install_tools
     run "$scripts" . env NODE_PATH=build/eslint/node_modules $eslint -c test/lint/eslint.config.js || code=1

@@ -17,7 +17,7 @@ def program():
     folder = built(
         "spring",
         ["mvn", "-q", "-B", COPY_JARS, "-DoutputDirectory=jars"],
-        ["javac", "--release", "17", "-proc:none", "-cp", "jars/*", "-d", "classes", "Service.java"],
+        ["javac", "--release", "25", "-proc:none", "-cp", "jars/*", "-d", "classes", "Service.java"],
     )
     flags = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xmx400m"]
     return ["java", *flags, "-cp", f"{folder}/classes:{folder}/jars/*", "service.Service"]

@@ -9,7 +9,6 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import conda
 import pytest
 from fixtures.standalone import ENTRY, apps  # noqa: F401 (a fixture)
 from fixtures.wasm import ask, edge, engine, plugin  # noqa: F401 (fixtures)
@@ -205,7 +204,7 @@ def test_a_host_without_the_engine_names_the_package(edge, url):  # noqa: F811
 def test_a_module_of_the_go_toolchain_runs(edge, tmp_path):  # noqa: F811
     out = tmp_path / "runtime.wasm"
     build = [
-        conda.program("go", "go-nocgo>=1.24"),
+        "go",
         "build",
         "-buildmode=c-shared",
         "-o",

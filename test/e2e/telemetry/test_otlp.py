@@ -7,7 +7,7 @@ import re
 import secrets
 
 import pytest
-from builds import built, go
+from builds import built
 from fixtures.documents import mesh_config
 from mesh import APP, MOCKS, Mesh, wait_until
 from npm import node, npm_modules  # noqa: F401
@@ -17,7 +17,7 @@ ENCODINGS = {"grpc": None, "http": {}, "json": {"headers": JSON}}
 
 
 def receiver():
-    return built("otlp_receiver", [go(), "build", "-buildvcs=false"]) / "receiver"
+    return built("otlp_receiver", ["go", "build", "-buildvcs=false"]) / "receiver"
 
 
 @pytest.fixture(scope="module", params=["mock", pytest.param("real", marks=pytest.mark.takes_long)])

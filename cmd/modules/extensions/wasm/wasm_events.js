@@ -88,7 +88,7 @@ function createContext(id) {
         on.proxy_on_context_create(id, ROOT);
     } catch (e) {
         if (e instanceof WebAssembly.RuntimeError)
-            throw new Error('it traps in proxy_on_context_create; one that handles no traffic needs the annotation weft/background');
+            throw new Error('it traps in proxy_on_context_create; one that handles no traffic needs the annotation weft/background', { cause: e });
         throw e;
     }
 }
