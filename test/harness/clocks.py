@@ -38,6 +38,11 @@ class Clock:
         self.run_ms += ms
         self._write()
 
+    def run_ahead(self, ms: int) -> None:
+        """Timers expire, but nothing that has a date."""
+        self.run_ms += ms
+        self._write()
+
     def pass_time(self, hours):
         self.advance(int(hours * HOUR * 1000))
 

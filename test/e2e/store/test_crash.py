@@ -19,12 +19,14 @@ import threading
 import time
 
 import pytest
+from clocks import Clock
 from faults import EVERYTHING, KILL_AFTER, KILL_BEFORE, KILL_TORN, SYNC, WRITE, Key, Lone, join_request
 from fixtures.storage import document, generation_of
 from mesh import PATIENCE, Failed
 
 ROUNDS = int(os.environ.get("CRASH_ROUNDS", "130"))
 KEEP_REVISIONS = 1000  # as weft server init sets it; a fast machine makes more
+RETURN_MS = 20000  # more than a server waits for its hosts after a start
 SEED = int(os.environ.get("WEFT_SEED", random.SystemRandom().randrange(1 << 32)))
 
 
@@ -224,12 +226,22 @@ def arm(s, rng):
     return 0.25, f"call {number} of kinds {kinds}, how {how}"
 
 
+def restart(s, clock):
+    """These hosts run no agent, so none returns to show that the server has not gone back. Tokens would wait for that."""
+    s.start()
+    clock.run_ahead(RETURN_MS)
+    s.tls("POST", "/v1/join", {})  # it is answered when the wait is over
+    assert s.api("POST", "/v1/agree", "")[0] == 200
+
+
 @pytest.mark.skipif(ROUNDS == 0, reason="CRASH_ROUNDS is 0")
 def test_kill_9_loses_nothing(capsys):
     rng = random.Random(SEED)
     with capsys.disabled():
         print(f"[WEFT_SEED={SEED}] ", end="", flush=True)
     with Lone() as s:
+        clock = Clock(s.dir)
+        s.env |= {**clock.env, "LD_PRELOAD": f"{s.env['LD_PRELOAD']} {clock.env['LD_PRELOAD']}"}
         assert s.init().returncode == 0
         s.start()
         actors = [Applier(s, 0, random.Random(rng.random())), Applier(s, 1, random.Random(rng.random()))]
@@ -243,7 +255,7 @@ def test_kill_9_loses_nothing(capsys):
             try:
                 one_round(s, actors, seconds)
                 left = Left(s, number)
-                s.start()
+                restart(s, clock)
                 status, answer = s.api("GET", "/v1/serviceentry")
                 assert status == 200 and s.api("GET", "/v1/status")[1]["revision"] == left.head
                 objects = {o["metadata"]["name"]: generation_of(o) for o in answer["items"]}
