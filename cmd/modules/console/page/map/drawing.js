@@ -76,7 +76,8 @@ function drawLabel(edge, center, selection) {
   const { state, tone, text, brief = text } = judge(edge.flow);
   const { timeline } = edge.flow.total;
   const [mark, words] = tone === "bad" || tone === "warn" ? [state === "refused" ? state : tone, brief] : isPlaintext(edge) ? ["plaintext", "plaintext"] : [];
-  const description = [`${nameOf(edge.from)} calls ${nameOf(edge.to)}: ${text}`, isPlaintext(edge) && "plaintext", describeLoad(edge.flow)];
+  // The visible words keep their order, so that voice control finds the label by them.
+  const description = [...new Set([`${nameOf(edge.from)} calls ${nameOf(edge.to)}: ${describeLoad(edge.flow)}`, words, text, isPlaintext(edge) && "plaintext"])];
   const plotBox = mark ? { x: 9, y: 36, width: LABEL.width - 18, height: 8 } : { x: 9, y: 25, width: LABEL.width - 18, height: 17 };
   const top = timeline ? 0 : 5;
   return svg("g", { ...asButton(edge.id, center, LABEL, selection), class: `label ${classOf(edge)}`, "aria-label": description.filter(Boolean).join(", ") },
