@@ -50,19 +50,23 @@ function drawNode(node, center, style, selection, isRemote) {
   const [tone, caption] = captionOf(node);
   const isTroubled = tone === "bad" || tone === "warn";
   const classes = ["node", node.kind, tone, node.failing > 0 && (node.isVictim ? "victim" : "failed"), isRemote && "remote"];
-  const attributes = { ...asButton(node.id, center, style.node, selection), class: classes.filter(Boolean).join(" "), "aria-label": `${nameOf(node)}, ${caption}` };
+  const whole = `${nameOf(node)}, ${caption}`;
+  const shown = style === STYLES.compact ? [cut(nameOf(node), 16)] : [cut(node.name, 14), cut(caption, 24)];
+  // Voice control finds a button by the words that it shows.
+  const label = whole.startsWith(shown.join(", ")) ? whole : `${whole}: ${shown.join(", ")}`;
+  const attributes = { ...asButton(node.id, center, style.node, selection), class: classes.filter(Boolean).join(" "), "aria-label": label };
   if (style === STYLES.compact) {
-    return svg("g", attributes, svg("title", {}, `${nameOf(node)}, ${caption}`), svg("rect", { class: "box", ...style.node, rx: 5 }), svg("text", { class: "short", x: 6, y: 15.5 }, cut(nameOf(node), 16)));
+    return svg("g", attributes, svg("title", {}, whole), svg("rect", { class: "box", ...style.node, rx: 5 }), svg("text", { class: "short", x: 6, y: 15.5 }, shown[0]));
   }
   return svg("g", attributes,
     svg("title", {}, nameOf(node)),
     svg("rect", { class: "box", ...style.node, rx: 10 }),
     svg("rect", { class: "tile", x: 10, y: 10, width: 24, height: 24, rx: 6 }),
     icon(node.kind, { x: 14, y: 14 }),
-    svg("text", { class: "name", x: 42, y: 27 }, cut(node.name, 14)),
+    svg("text", { class: "name", x: 42, y: 27 }, shown[0]),
     svg("g", { class: "caption" },
       isTroubled && icon(tone, { x: 10, y: 38 }),
-      svg("text", { x: isTroubled ? 30 : 11, y: 50 }, cut(caption, 24))));
+      svg("text", { x: isTroubled ? 30 : 11, y: 50 }, shown[1])));
 }
 
 /** @param {GraphEdge} edge */
@@ -76,7 +80,7 @@ function drawLabel(edge, center, selection) {
   const { state, tone, text, brief = text } = judge(edge.flow);
   const { timeline } = edge.flow.total;
   const [mark, words] = tone === "bad" || tone === "warn" ? [state === "refused" ? state : tone, brief] : isPlaintext(edge) ? ["plaintext", "plaintext"] : [];
-  // The visible words keep their order, so that voice control finds the label by them.
+  // The visible words keep their order, for voice control.
   const description = [...new Set([`${nameOf(edge.from)} calls ${nameOf(edge.to)}: ${describeLoad(edge.flow)}`, words, text, isPlaintext(edge) && "plaintext"])];
   const plotBox = mark ? { x: 9, y: 36, width: LABEL.width - 18, height: 8 } : { x: 9, y: 25, width: LABEL.width - 18, height: 17 };
   const top = timeline ? 0 : 5;
