@@ -147,10 +147,10 @@ void explain_flag_page(struct buf *out)
 {
     char flag[RESPONSE_FLAGS_TEXT];
 
-    buf_adds(out,
-             "# Response flags and details\n\n`weft explain FLAG` prints the same "
-             "descriptions. See also [Responses of the proxy](../guides/troubleshooting.md#responses-of-the-proxy).\n\n"
-             "## Flags\n\n| Flag | Meaning | What to do |\n|---|---|---|\n");
+    buf_adds(out, "# Response flags and details\n\n`weft explain FLAG` prints the same "
+                  "descriptions. See also [Responses of the "
+                  "proxy](../guides/troubleshooting.md#responses-of-the-proxy).\n\n"
+                  "## Flags\n\n| Flag | Meaning | What to do |\n|---|---|---|\n");
     for (size_t i = 0; i < COUNT(helps); i++)
         buf_printf(out, "| %s | %s | %s |\n", response_flags_format(helps[i].flag, flag),
                    helps[i].meaning, helps[i].remedy);
