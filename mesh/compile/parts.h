@@ -501,7 +501,7 @@ void compile_tracing(struct compiler *b);
 
 void compile_limits(struct compiler *b, const struct local_service *s, struct listener *l);
 
-/* ---- modules.c: the hooks of mesh/kinds/module.h ---- */
+/* ---- module_filters.c: the hooks of mesh/kinds/module.h ---- */
 
 void compile_modules_begin(struct compiler *b);
 /* Pass them the listener of a service or gateway. */
