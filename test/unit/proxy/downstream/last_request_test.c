@@ -47,7 +47,8 @@ TEST(the_connection_is_closed_at_once_and_late_bytes_lose_no_response)
 
     start(&w);
     end.fd = ask_last(w.client.outbound, "/headers");
-    await_response(end.fd);
+    /* Bytes that arrive before the response has ended make the proxy linger. */
+    CHECK_INT(poll(&(struct pollfd){.fd = end.fd, .events = POLLRDHUP}, 1, PATIENCE_MS), 1);
     for (int i = 0; i < 25 && !(end.revents & POLLHUP); i++) {
         CHECK(put_all(end.fd, "\r\n", 2) || errno == EPIPE);
         CHECK(poll(&end, 1, 20) >= 0);
