@@ -1,5 +1,6 @@
 """What is said before the bytes: the PROXY protocol, from a balancer and to an endpoint, and CONNECT or POST to a forward proxy."""
 
+import os
 import signal
 import socket
 import socketserver
@@ -251,6 +252,7 @@ def test_status_names_a_balancer_that_is_not_listed(world):
     for header in (b"", b"PROXY TCP4 192.0.2.7 198.51.100.1 4711 80\r\n"):
         e.process.send_signal(signal.SIGSTOP)  # so that the bytes are there when it accepts
         try:
+            os.waitid(os.P_PID, e.process.pid, os.WSTOPPED)  # until each thread has stopped
             s = socket.create_connection(("127.0.0.1", e.http), PATIENCE)
             s.sendall(header + GET)
         finally:
