@@ -7,7 +7,7 @@
 #                   passed with the same inputs (root). make check-long does the same for the long groups alone
 #                   SWEEP_SEED=N repeats a run's choice of long cases, and SWEEP_SEED=all takes all, for hours
 # make release-proof-emulated  the same for make dist and the emulated machines, in 100 minutes (root)
-# make deps         install what all groups of CI need (root)
+# make deps         install the packages that all groups of CI need, and check Go, Java, Maven and Node.js (root)
 # make programs     after make deps, download all else that the groups of CI need; they then run without a network
 #
 # make quick        the layer check and the fast unit tests, without optimization; T=FOLDER selects a folder

@@ -47,7 +47,7 @@ VIEWS = [
 
 with Mesh() as m:
     laptop = m.host("laptop")
-    browser = Browser(laptop, npm.install(npm.BROWSER_MODULES, npm.BROWSER_WHERE, "no screenshots"))
+    browser = Browser(laptop, npm.install(npm.BROWSER_MODULES, npm.BROWSER_WHERE))
     for number, (model, views) in enumerate(VIEWS):
         socket = laptop.dir / f"api{number}.sock"
         with generated_api(socket, model):

@@ -17,9 +17,7 @@ OPENAPI_WHERE = ROOT / "build" / "npm-openapi"
 ENV = {"NODE_PATH": str(WHERE / "node_modules")}
 
 
-def install(modules, where, without):
-    if shutil.which("npm") is None:
-        pytest.fail(f"npm is missing: {without}")
+def install(modules, where):
     with making(where):
         stamp = where / "installed.txt"
         if stamp.exists() and stamp.read_text() == " ".join(modules):
@@ -35,14 +33,14 @@ def install(modules, where, without):
 
 @pytest.fixture(scope="session")
 def npm_modules():
-    return install(MODULES, WHERE, "no peers by grpc-js and ws")
+    return install(MODULES, WHERE)
 
 
 @pytest.fixture(scope="session")
 def browser_modules():
     if shutil.which("chromium") is None:
         pytest.fail("chromium is missing; make deps installs it")
-    return install(BROWSER_MODULES, BROWSER_WHERE, "no tests of the console in a browser")
+    return install(BROWSER_MODULES, BROWSER_WHERE)
 
 
 def node(host, script, *argv, port):
@@ -53,6 +51,6 @@ def node(host, script, *argv, port):
 
 
 if __name__ == "__main__":
-    install(MODULES, WHERE, "install Node.js")
-    install(BROWSER_MODULES, BROWSER_WHERE, "install Node.js")
-    install(OPENAPI_MODULES, OPENAPI_WHERE, "install Node.js")
+    install(MODULES, WHERE)
+    install(BROWSER_MODULES, BROWSER_WHERE)
+    install(OPENAPI_MODULES, OPENAPI_WHERE)

@@ -226,7 +226,7 @@ def add_hosts(m: Mesh) -> None:
     m.host("shop"), m.host("outside")
     web.app("side", SIDE, APP).app("http-authorizer", HTTP_AUTHORIZER, "-c", HTTP_AUTHORIZER_CODE)
     (web.dir / "asked.json").touch()
-    npm.install(npm.MODULES, npm.WHERE, "no authorizer")
+    npm.install(npm.MODULES, npm.WHERE)
     npm.node(web, MOCKS / "authorizer.js", GRPC_AUTHORIZER, "asked.json", port=GRPC_AUTHORIZER)
     flags = "--target=wasm32 -O2 -nostdlib -ffreestanding -Wall -Wextra -Werror -Wl,--no-entry".split()
     subprocess.run(["clang", *flags, "-o", m.dir / "reporter.wasm", ROOT / "test/wasm/reporter.c"], check=True)

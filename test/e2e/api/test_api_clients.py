@@ -27,7 +27,7 @@ def mesh():
 
 @pytest.fixture(scope="module")
 def modules():
-    return npm.install(npm.OPENAPI_MODULES, npm.OPENAPI_WHERE, "no tests of the OpenAPI files") / "node_modules"
+    return npm.install(npm.OPENAPI_MODULES, npm.OPENAPI_WHERE) / "node_modules"
 
 
 def tool(modules, folder, name, *argv):
