@@ -137,6 +137,8 @@ static void send_leaving(struct link *l)
 
     json_flag(&w, "shutdown", l->agent->is_host_stopping);
     link_end_message(l, &w);
+    if (l->up)
+        stamp_set_stopped(&l->stamp, true);
 }
 
 static void send_hello(struct link *l)
@@ -162,6 +164,7 @@ static void send_hello(struct link *l)
               addr_is_loopback(&a->settings.metrics) ? 0 : a->settings.metrics.port);
     json_flag(&w, "listings", a->settings.serves_listings);
     json_flag(&w, "started", !l->stamp.is_followed);
+    json_flag(&w, "stopped", l->stamp.has_stopped);
     commit_write_state(l, &w);
     json_array(&w, "subscriptions");
     for (size_t i = 0; (e = map_each(&a->subscriptions, &i));)

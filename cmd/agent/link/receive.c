@@ -186,7 +186,10 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         commit_on_welcome(l, msg);
         if (!l->up)
             break;
-        l->stamp.is_followed |= !node_is_true(msg, "diverged");
+        if (!node_is_true(msg, "diverged")) {
+            l->stamp.is_followed = true;
+            stamp_set_stopped(&l->stamp, drains_is_shutdown(l->options.drains));
+        }
         take_withheld(l, NULL);
         reserve_request(l->agent->reserve);
         break;

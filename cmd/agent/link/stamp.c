@@ -21,6 +21,7 @@ void stamp_load(struct stamp *s, struct state_dir *files)
     s->text = str_copy(root ? node_text(root, "stamp") : STR_NONE);
     s->epoch = str_copy(node_text(root, "epoch"));
     s->left = str_copy(node_text(root, "left"));
+    s->has_stopped = node_is_true(root, "stopped");
     if (!str_uint(node_text(root, "storeSeq"), 0, UINT64_MAX, &s->store_seq))
         s->store_seq = 0;
     state_json_done(&saved);
@@ -45,6 +46,7 @@ void stamp_retry(struct stamp *s)
     json_object(&w, NULL);
     json_str(&w, "stamp", s->text);
     json_str_if(&w, "left", s->left);
+    json_flag(&w, "stopped", s->has_stopped);
     if (s->store_seq) {
         json_str(&w, "epoch", s->epoch);
         json_uint(&w, "storeSeq", s->store_seq);
@@ -61,6 +63,13 @@ void stamp_set(struct stamp *s, struct str text)
     str_free(s->text);
     s->text = str_copy(text);
     s->is_unsaved = true;
+    stamp_retry(s);
+}
+
+void stamp_set_stopped(struct stamp *s, bool has_stopped)
+{
+    s->is_unsaved |= s->has_stopped != has_stopped;
+    s->has_stopped = has_stopped;
     stamp_retry(s);
 }
 

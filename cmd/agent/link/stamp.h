@@ -19,6 +19,7 @@ struct stamp {
     struct str left; /* owned; epochs, the latest first, each followed by a comma */
     bool is_unsaved;
     bool is_followed; /* since the start, a server that was not behind has welcomed the agent */
+    bool has_stopped; /* it has announced its stop, and no such server has welcomed it since */
 };
 
 void stamp_load(struct stamp *s, struct state_dir *files);
@@ -32,5 +33,7 @@ uint64_t stamp_store_seq(const struct stamp *s, struct str epoch);
 /* Note that a configuration of another epoch has replaced one of this epoch. */
 void stamp_retire_epoch(struct stamp *s, struct str epoch);
 bool stamp_is_retired_epoch(const struct stamp *s, struct str epoch);
+/* Set `has_stopped`, and save it if it has changed. */
+void stamp_set_stopped(struct stamp *s, bool has_stopped);
 /* Repeat a save that has failed. */
 void stamp_retry(struct stamp *s);

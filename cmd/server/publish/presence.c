@@ -101,6 +101,13 @@ bool presence_is_reconnecting(const struct presences *p, struct str host_id)
            loop_now_ms(p->server->loop) - m->unseen_ms < RECONNECT_MS;
 }
 
+bool presence_has_returned(const struct presences *p, struct str host_id)
+{
+    const struct presence_member *m = map_get(&p->judge.members, host_id);
+
+    return m && m->claims && m->was_cut_off;
+}
+
 static const struct attendance *proxy_of(const struct presences *p, struct str host_id)
 {
     const struct presence_member *m = map_get(&p->judge.members, host_id);

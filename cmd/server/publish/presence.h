@@ -62,9 +62,10 @@ void presence_free(struct presences *p); /* NULL is fine */
 
 /* ---- the sessions of this server ---- */
 
-/* `network` is the one that the agent declares, or empty. */
+/* `network` is the one that the agent declares, or empty. With `was_stopped`, it has ended its last
+ * session by announcing its stop. */
 void presence_connected(struct presences *p, struct str host_id, const struct addr *from,
-                        struct str network);
+                        struct str network, bool was_stopped);
 /* An Envoy has connected, or an agent that appeared to be stopping keeps running. */
 void presence_gained(struct presences *p, struct str host_id);
 /* The host is known to be leaving, but its session is still open. */
@@ -101,6 +102,8 @@ void presence_count(const struct presences *p, size_t counts[PRESENCE_GONE]); /*
 bool presence_is_expected(const struct presences *p, struct str host_id);
 /* The same, so recently that a running agent may not have tried again yet. */
 bool presence_is_reconnecting(const struct presences *p, struct str host_id);
+/* Is the host connected again after a session that, as far as is known, ended with its server? */
+bool presence_has_returned(const struct presences *p, struct str host_id);
 /* Return the ID of the server that has the host's authoritative session, which is its oldest. Empty
  * if the host has no session, and on servers other than the writer. */
 struct str presence_server_of(const struct presences *p, struct str host_id);

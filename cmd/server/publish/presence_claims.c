@@ -109,6 +109,8 @@ void claims_take(struct presences *p, const struct source *source, struct str ho
     (void)remove_claim(m, source);
     if (!session->is_over)
         add_claim(m, source, session);
+    if (m->is_unseen)
+        m->was_cut_off = m->before_ms == 0 && !session->was_stopped;
     m->is_unseen = false;
     m->before_ms = m->grace_ms = 0;
     m->since_ms = loop_now_ms(p->server->loop);
@@ -227,7 +229,8 @@ static void take_hosts(struct presences *p, const struct source *source, const s
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
         struct attendance a = {.has_left = node_is_true(n, "left"),
                                .how = departure_read(n),
-                               .is_over = node_is_true(n, "over")};
+                               .is_over = node_is_true(n, "over"),
+                               .was_stopped = node_is_true(n, "wasStopped")};
         int64_t age_ms = 0;
 
         if (!addr_parse_ip(node_text(n, "address"), &a.from))

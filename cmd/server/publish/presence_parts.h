@@ -11,8 +11,8 @@
 #include "cmd/server/publish/presence.h"
 #include "store/store.h"
 
-/* A report is {"whole": BOOL, "hosts": [{"id", "address", "network", "ageMs", "left", "over"}]}.
- * Changes are refused with ERR_MISSING if the writer has not received a full report. */
+/* A report is {"whole": BOOL, "hosts": [{"id", "address", "network", "ageMs", "left", "over",
+ * "wasStopped"}]}. Changes are refused with ERR_MISSING if the writer has not received a full report. */
 #define REPORT_ROUTE     "presence.report"
 #define REPORT_EVERY_MS  2000  /* even if nothing has changed */
 #define REPORT_SILENT_MS 10000 /* a server that sends no report for this long is considered gone */
@@ -25,6 +25,7 @@ struct attendance {
     bool has_left;
     enum departure how;
     bool is_over;
+    bool was_stopped; /* before this session */
 };
 
 /* presence_report.c */
@@ -57,6 +58,7 @@ struct presence_member {
     bool has_left;
     enum departure how;
     bool is_unseen;    /* it has not connected since its server or the writer was lost */
+    bool was_cut_off;  /* by that loss, and it has connected since */
     int64_t unseen_ms; /* loop time of that loss */
     int64_t since_ms;  /* loop time at which the last session ended */
     int64_t before_ms; /* its absence from before this server became the writer */

@@ -60,6 +60,7 @@ static void write_session(struct presences *p, struct json_writer *w, struct str
     json_flag(w, "left", a->has_left);
     departure_write(w, a->how);
     json_flag(w, "over", a->is_over);
+    json_flag(w, "wasStopped", a->was_stopped);
     json_end(w);
 }
 
@@ -154,11 +155,12 @@ static void note_change(struct presences *p, struct str host_id, struct attendan
 }
 
 void presence_connected(struct presences *p, struct str host_id, const struct addr *from,
-                        struct str network)
+                        struct str network, bool was_stopped)
 {
     struct attendance *a = MEM_NEW(struct attendance);
 
-    *a = (struct attendance){.from = *from, .since_ms = loop_now_ms(p->server->loop)};
+    *a = (struct attendance){
+        .from = *from, .since_ms = loop_now_ms(p->server->loop), .was_stopped = was_stopped};
     (void)snprintf(a->network, sizeof(a->network), "%.*s", STR_ARG(network));
     mem_free(map_put(&p->reporter.sessions, host_id, a));
     note_change(p, host_id, a);
@@ -169,7 +171,7 @@ void presence_gained(struct presences *p, struct str host_id)
     struct attendance *a = map_get(&p->reporter.sessions, host_id);
 
     if (!a || a->is_over) {
-        presence_connected(p, host_id, &(struct addr){0}, STR_NONE);
+        presence_connected(p, host_id, &(struct addr){0}, STR_NONE, false);
         return;
     }
     a->has_left = false;

@@ -11,7 +11,8 @@
  * A server cannot tell a reset to a snapshot from a restart. So after each start, a host that would
  * get other rules than it has waits until the other hosts have connected again, and so do tokens.
  * Without a witness, the hosts that had a session and do not return are then awaited too. A power
- * failure leaves no witness, so here it is also enough that most of them return.
+ * failure leaves no witness, so here it is also enough that most of them return. A host that has
+ * announced its stop does not count, because the server has outlived its session.
  *
  * A confirmation makes no revision, so it counts as an agreement, which stamps attest too. A change
  * that awaits confirmation is not undone while the server may be behind, and it is kept if the

@@ -65,7 +65,7 @@ bool hold_most_are_back(const struct server_state *s, int64_t start_ms, size_t m
     size_t back = 0;
 
     for (size_t i = 0; back <= missing && (h = registry_host_each(s->registry, &i));)
-        back += h->created_ms <= start_ms && presence_away_ms(s->presences, h->id) < 0;
+        back += h->created_ms <= start_ms && presence_has_returned(s->presences, h->id);
     return back > missing;
 }
 

@@ -52,7 +52,7 @@ void session_set_present(struct session *x)
 {
     if (!x->is_present)
         presence_connected(x->server->presences, str_from(x->host_id), &x->peer,
-                           str_from(x->network));
+                           str_from(x->network), x->was_stopped);
     x->is_present = true;
 }
 
@@ -148,6 +148,7 @@ static void handle_hello(struct session *x, const struct node *msg)
     x->network = str_dup(str_sub(node_text(msg, "network"), 0, TEXT_BYTES_MAX));
     if (str_uint(node_text(msg, "metricsPort"), 0, UINT16_MAX, &metrics_port))
         stats_set_target(&s->stats, str_from(x->host_id), (uint16_t)metrics_port);
+    x->was_stopped = node_is_true(msg, "stopped");
     x->wants_listings = node_is_true(msg, "listings");
     x->has_hybrid_group = node_is_true(msg, "hybridGroup");
     session_subscribe(x, node_get(msg, STR("subscriptions")));

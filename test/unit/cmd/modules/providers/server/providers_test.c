@@ -603,7 +603,7 @@ static struct str join_running(struct site *s)
     struct addr from;
 
     CHECK(r.status == 200 && addr_parse_ip(STR("192.0.2.1"), &from));
-    presence_connected(s->m.state.presences, node_text(r.body, "hostId"), &from, STR_NONE);
+    presence_connected(s->m.state.presences, node_text(r.body, "hostId"), &from, STR_NONE, false);
     server_pass(&s->m, 1000);
     return node_text(r.body, "hostId");
 }
