@@ -10,6 +10,7 @@
 static const char *const reasons[HOLD_REASONS] = {
     [HOLD_NONE] = "none",       [HOLD_AWAITED] = "awaited", [HOLD_PROVEN] = "proven",
     [HOLD_CLAIMED] = "claimed", [HOLD_MOVED] = "moved",     [HOLD_REVOKED] = "revoked",
+    [HOLD_EXPIRED] = "expired",
 };
 
 static struct str key_of(struct arena *a, struct str host)

@@ -16,6 +16,7 @@ struct ledger_audit;
 
 enum hold_reason {
     HOLD_NONE,    /* the row is deleted */
+    HOLD_EXPIRED, /* no reason itself: an expired certificate was replaced during the hold */
     HOLD_AWAITED, /* the host has not reported since a restore, or since the start at `at_ms` */
     HOLD_REVOKED, /* its revision is known, but its stamp attests a revocation that is not */
     HOLD_PROVEN,  /* it has a revision that the history lacks, with a signed stamp */

@@ -3,7 +3,7 @@
     site = Clock(mesh.dir)
     host.start_agent(env=site.env)
     site.pass_time(hours=6)   # for all who have it, as if the machines had run on
-    site.set_wall(days=-365)  # set the wall clock
+    site.set_wall(hours=-24)  # set the wall clock
 """
 
 import mmap

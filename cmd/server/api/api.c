@@ -154,7 +154,7 @@ const struct api_route api_routes[] = {
      .details = "The `state` is `up`, `stale` (no contact with etcd), `cut-off` (no contact with "
                 "the writer), `unreachable` (it has a lease in etcd, but does not answer) or "
                 "`down`."},
-    {"POST", "/v1/servers/join", ACCESS_ANYONE, post_server,
+    {"POST", "/v1/servers/join", ACCESS_ANYONE, post_server, .issues_credentials = true,
      .summary = "Exchange a server's token for the key of the store", .body = enrol_server_body,
      .details = "With `check`, only the address of etcd is returned, and the token is not spent. "
                 "With `link` too, all servers try the ports at that address."},
@@ -286,13 +286,13 @@ const struct api_route api_routes[] = {
      .details = "All live servers must be able to read it."},
     {"GET", "/v1/watch", ACCESS_VIEW, api_watch, .filters = true,
      .summary = "Stream changes of documents, hosts and endpoints", .query = api_watch_query},
-    {"POST", "/v1/join", ACCESS_ANYONE, post_join,
+    {"POST", "/v1/join", ACCESS_ANYONE, post_join, .issues_credentials = true,
      .summary = "Exchange a join token or a provider's token for a host certificate", .defers = true,
      .body = enrol_join_body, .details = "202 while the host awaits approval."},
-    {"POST", "/v1/agent/recover", ACCESS_ANYONE, post_recover,
+    {"POST", "/v1/agent/recover", ACCESS_ANYONE, post_recover, .issues_credentials = true,
      .summary = "Replace an expired host certificate", .defers = true, .body = enrol_recover_body,
      .details = "With `offers`, it says instead which of these services the host may offer."},
-    {"POST", "/v1/agent/certificates", ACCESS_AGENT, post_certificates,
+    {"POST", "/v1/agent/certificates", ACCESS_AGENT, post_certificates, .issues_credentials = true,
      .summary = "Issue certificates to a host", .defers = true, .body = enrol_certificates_body},
     {"POST", "/v1/agent/membership", ACCESS_AGENT, post_membership,
      .summary = "Register a host again after a restore", .body = membership_body},

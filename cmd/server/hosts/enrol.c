@@ -13,6 +13,7 @@
 #include "cmd/server/hosts/host_group.h"
 #include "cmd/server/hosts/join_address.h"
 #include "cmd/server/publish/label_grants.h"
+#include "cmd/server/session/hold.h"
 #include "cmd/server/session/removed_hosts.h"
 #include "cmd/server/state/module.h"
 #include "cmd/server/state/reply.h"
@@ -495,6 +496,14 @@ void enrol_add_host(struct server_state *s, struct serve_request *r, const struc
 
 /* ---- further certificates of a member ---- */
 
+int enrol_check_member(const struct server_state *s, const struct registry_host *h, struct err *err)
+{
+    if (!h || h->state != REGISTRY_ACTIVE)
+        return err_set(err, ERR_DENIED,
+                       "this host is no member (any more); join it again with a new token");
+    return hold_check_expiry(s, h->id, err);
+}
+
 /* Callers that belong to no service are host-ID, in the host's namespace. */
 static int callers_identity(const struct server_state *s, struct str host_id, struct str ns,
                             struct buf *uri, struct err *err)
@@ -549,8 +558,8 @@ int enrol_issue(struct server_state *s, struct str host_id, const struct node *w
 
     store_settle(s->store); /* the queue may have certificates of the same host */
     h = registry_host(s->registry, host_id);
-    if (!h || h->state != REGISTRY_ACTIVE)
-        return err_set(err, ERR_DENIED, "this host is no member (any more); join it again with a new token");
+    if (enrol_check_member(s, h, err))
+        return -1;
     if (!throttle_take(s->throttle, host_id, 1, SIGNED_MINUTE, loop_now_ms(s->loop)))
         return err_set(err, ERR_LIMIT, "too many certificates for this host; try again in a minute");
     arena_init(&a);
@@ -601,10 +610,7 @@ static bool prepare_renewal(struct server_state *s, const struct enrol_renewal *
     struct node *root;
     struct err err;
 
-    if (!h || h->state != REGISTRY_ACTIVE) {
-        (void)err_set(&err, ERR_DENIED,
-                      "this host is no member (any more); join it again with a new token");
-    } else if (json_read(renewal->request->body, a, &root, &err) == 0) {
+    if (enrol_check_member(s, h, &err) == 0 && json_read(renewal->request->body, a, &root, &err) == 0) {
         list = node_get(root, STR("requests"));
         if (!list || list->kind != NODE_LIST || list->count == 0 || list->count > REQUESTS_MAX) {
             (void)err_set(&err, ERR_INVALID, "requests must be a list of 1 to %d", REQUESTS_MAX);
@@ -693,12 +699,8 @@ static int recover(struct server_state *s, struct serve_request *r, struct arena
     }
     *is_free = throttle_take(s->throttle, arena_printf(a, "recover %.*s", STR_ARG(h->id)), 1,
                              RECOVERIES_MINUTE, loop_now_ms(s->loop));
-    if (s->lost_revocation_ms && !agentless_is_connected(s, h->id)) { /* it may have been removed long ago */
-        (void)err_set(err, ERR_IO,
-                      "the server has lost revocations, so it replaces no expired certificate "
-                      "until an administrator has repeated those and run weft agree");
+    if (!agentless_is_connected(s, h->id) && hold_note_expiry(s, h->id, err))
         goto out;
-    }
     rc = answer_host(s, r, h, &key, STR_NONE, a, err);
     if (rc == 0 && !agentless_is_connected(s, h->id)) /* its host always renews in this way */
         log_info("host came back host=%.*s id=%.*s", STR_ARG(h->name), STR_ARG(h->id));

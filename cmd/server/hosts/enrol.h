@@ -22,6 +22,10 @@ struct enrol_renewal {
 };
 #define ENROL_RENEWALS_MAX 32u
 void enrol_certificates(struct server_state *s, const struct enrol_renewal *renewals, size_t count);
+/* May the host get credentials? `h` is NULL if the registry lacks it. */
+struct registry_host;
+int enrol_check_member(const struct server_state *s, const struct registry_host *h,
+                       struct err *err) MUST_USE;
 /* Count signatures for a host. Returns true, after responding with 429, if they are too many. */
 bool enrol_signs_too_often(struct server_state *s, struct serve_request *r, struct str host_id,
                            unsigned count);
@@ -68,7 +72,6 @@ int enrol_check_lost_revocation(const struct server_state *s, const struct ledge
                                 struct arena *a, struct err *err) MUST_USE;
 
 struct node;
-struct registry_host;
 /* Answer a request to /v1/agent/recover that has "offers": [{"namespace", "name", "account"}]. The
  * answer has an object for each, with "refused" or "warning" if there is a reason. */
 void enrol_judge_offers(struct server_state *s, struct serve_request *r,

@@ -59,7 +59,8 @@ bool hold_lacks_documents(const struct hold *h, const struct hold_row *row)
     const struct server_state *s = h->server;
     const struct registry_host *host = registry_host(s->registry, row->host);
 
-    if (row->reason == HOLD_NONE || row->reason == HOLD_REVOKED || has_same_documents(h, row) ||
+    if (row->reason == HOLD_NONE || row->reason == HOLD_EXPIRED || row->reason == HOLD_REVOKED ||
+        has_same_documents(h, row) ||
         hold_agreement_covers(&h->agreement, row, str_from(store_epoch(s->store))))
         return false;
     if (row->reason == HOLD_AWAITED && presence_is_agentless(s->presences, row->host))
@@ -94,6 +95,16 @@ void hold_tell_hosts(struct hold *h)
                                       : "the server gives out its rules again");
     }
     server_modules_tell(s, &(struct server_event){.type = SERVER_HOLD_CHANGED});
+}
+
+void hold_resume_all(struct list_node *waiting)
+{
+    while (!list_is_empty(waiting)) {
+        struct hold_wait *w = CONTAINER(waiting->next, struct hold_wait, link);
+
+        list_remove(&w->link);
+        w->resume(w);
+    }
 }
 
 static void set_state(struct hold *h, bool is_on, bool is_behind)
@@ -171,12 +182,19 @@ static int keep_unconfirmed(const struct server_state *s, const char *why, struc
     return revision_confirm(s->revisions, &audit, err);
 }
 
+static bool goes_on(const struct hold *h, const struct hold_row *row)
+{
+    const bool has_waited = h->await_end_ms && h->await_end_ms <= loop_now_ms(h->server->loop);
+
+    return hold_counts(h, row) && !(has_waited && row->reason == HOLD_AWAITED);
+}
+
 /* The documents of a lost revision also settle the lost revisions before it. */
 static int settle_rows(struct hold *h, struct err *err)
 {
     struct hold_row *over = ARENA_ARRAY(&h->arena, h->row_count + 1, struct hold_row);
-    const bool has_waited = h->await_end_ms && h->await_end_ms <= loop_now_ms(h->server->loop);
     struct hold_agreement next = h->agreement;
+    bool stays_on = false;
     size_t count = 0;
 
     for (size_t i = 0; i < h->row_count; i++) {
@@ -190,8 +208,10 @@ static int settle_rows(struct hold *h, struct err *err)
             return -1;
         h->agreement = next;
     }
+    for (size_t i = 0; i < h->row_count && !stays_on; i++)
+        stays_on = goes_on(h, &h->rows[i]);
     for (size_t i = 0; i < h->row_count; i++) {
-        if (!hold_counts(h, &h->rows[i]) || (has_waited && h->rows[i].reason == HOLD_AWAITED))
+        if (h->rows[i].reason == HOLD_EXPIRED ? !stays_on : !goes_on(h, &h->rows[i]))
             NEXT_SLOT(over, count, h->row_count) = (struct hold_row){.host = h->rows[i].host};
     }
     return hold_rows_write(h->server->store, over, count, err);
@@ -215,6 +235,7 @@ static void judge(struct hold *h)
         }
     }
     h->server->unverified_ms = start_ms;
+    h->awaits_hosts = missing > 0;
     if (start_ms && h->job.is_running && hold_most_are_back(h->server, start_ms, missing))
         hold_limit_wait(h);
     for (const struct session *x = h->server->sessions->first; x && !is_behind; x = x->next)
@@ -377,6 +398,7 @@ int hold_init(struct hold *h, struct server_state *s, struct err *err)
     timer_init(&h->timer, &h->task, 1);
     timer_init(&h->await_timer, &h->task, 1);
     hold_start_init(h);
+    hold_probe_init(h);
     hold_reports_init(&h->reports, s);
     h->listener = (struct publish_listener){.on_published = on_published, .arg = h};
     publish_listen(s->publish, &h->listener);
@@ -385,7 +407,7 @@ int hold_init(struct hold *h, struct server_state *s, struct err *err)
     h->watch = store_watch_open(s->store, STR(HOLD_PREFIX), 0, on_rows, h, err);
     if (!h->watch || read_rows(h, err))
         return -1;
-    h->is_on = s->holds_rules = h->start.is_verified = h->row_count > 0;
+    h->is_on = h->awaits_hosts = s->holds_rules = h->start.is_verified = h->row_count > 0;
     hold_refresh_soon(h);
     return 0;
 }
@@ -403,6 +425,7 @@ void hold_done(struct hold *h)
     timer_stop(&h->timer);
     timer_stop(&h->await_timer);
     hold_start_done(&h->start);
+    hold_probe_done(&h->probe);
     task_forget(&h->task);
     arena_done(&h->arena);
 }

@@ -12,7 +12,8 @@
  * get other rules than it has waits until the other hosts have connected again, and so do tokens.
  * Without a witness, the hosts that had a session and do not return are then awaited too. A power
  * failure leaves no witness, so here it is also enough that most of them return. A host that has
- * announced its stop does not count, because the server has outlived its session.
+ * announced its stop does not count, because the server has outlived its session. A machine that
+ * is resumed with its memory has no start, so tokens also wait for a probe (hold_probe.c).
  *
  * A confirmation makes no revision, so it counts as an agreement, which stamps attest too. A change
  * that awaits confirmation is not undone while the server may be behind, and it is kept if the
@@ -58,13 +59,19 @@ int hold_note_confirmation(struct server_state *s, struct err *err) MUST_USE;
 /* On the writer, after a revocation that is no document: the same. */
 int hold_note_revocation(struct server_state *s, struct err *err) MUST_USE;
 
+/* On the writer, before it replaces the expired certificate of a host. Fails if it must not. */
+int hold_note_expiry(const struct server_state *s, struct str host_id, struct err *err) MUST_USE;
+/* Fails if the host has got such a certificate, and may have been removed in a lost time. */
+int hold_check_expiry(const struct server_state *s, struct str host_id, struct err *err) MUST_USE;
+
 struct hold_wait {
     struct list_node link; /* removing it cancels the wait */
     void (*resume)(struct hold_wait *w);
 };
 
-/* While hold_is_starting: have `resume` called once, when that has ended. */
-void hold_await_start(struct server_state *s, struct hold_wait *w);
+/* Have the running hosts had the time to show that a revocation is missing? If not, `resume` is
+ * called once, when they have. */
+bool hold_passes(struct server_state *s, struct hold_wait *w);
 
 /* ---- Envoy, which keeps stamps in the versions of its resources ---- */
 

@@ -25,9 +25,12 @@ bool hold_has_started(const struct server_state *s)
     return s->sessions->hold.start.is_over;
 }
 
-void hold_await_start(struct server_state *s, struct hold_wait *w)
+bool hold_passes(struct server_state *s, struct hold_wait *w)
 {
+    if (!hold_is_starting(s))
+        return hold_probe_passes(s, w);
     list_push(&s->sessions->hold.start.waiting, &w->link);
+    return false;
 }
 
 void hold_expect_report(struct server_state *s, int64_t within_ms)
@@ -159,12 +162,8 @@ static void set_waiting(struct hold *h, bool is_waiting)
         return;
     t->is_waiting = is_waiting;
     hold_tell_hosts(h);
-    while (!is_waiting && !list_is_empty(&t->waiting)) {
-        struct hold_wait *w = CONTAINER(t->waiting.next, struct hold_wait, link);
-
-        list_remove(&w->link);
-        w->resume(w);
-    }
+    if (!is_waiting)
+        hold_resume_all(&t->waiting);
 }
 
 static void check(struct task *task, unsigned notes)

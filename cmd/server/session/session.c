@@ -108,6 +108,7 @@ void session_close(struct session *x, const char *why)
         return;
     x->closed = true;
     log_info("agent gone host=%s why=\"%s\"", x->host_name, why);
+    hold_probe_note_close(x);
     io_close(&x->io);
     bytes_done(&x->in);
     timer_stop(&x->silence);
@@ -325,6 +326,7 @@ void session_admit(struct server_state *s, struct serve_request *r, struct str h
     x->version = str_dup(STR("?"));
     x->network = str_dup(STR_NONE);
     x->connected_ms = x->seen_ms = loop_wall_ms(s->loop);
+    x->admitted_ms = loop_now_ms(s->loop);
     held_init(&x->held);
     host_report_init(&x->report);
     list_init(&x->waiting);

@@ -136,6 +136,18 @@ struct hold_start {
     bool is_verified; /* no host has to be awaited after the wait */
 };
 
+/* hold_probe.c */
+struct hold_probe {
+    struct task task;
+    struct timer timer;
+    struct list_node waiting; /* of struct hold_wait */
+    uint64_t number;          /* counts the probes */
+    int64_t poll_ms, end_ms;
+    int64_t valid_ms; /* until then the last result holds */
+    struct map reset; /* ids of the hosts whose connections were reset */
+    int64_t reset_ms; /* the last time of that */
+};
+
 /* hold.c */
 struct hold {
     struct server_state *server;
@@ -154,8 +166,9 @@ struct hold {
     int64_t next_ms;      /* before which the rows are not read again */
     int64_t await_end_ms; /* when awaited hosts are given up; 0: not yet known */
     struct hold_start start;
+    struct hold_probe probe;
     struct problem *problems[4];
-    bool is_on, is_behind;
+    bool is_on, is_behind, awaits_hosts;
 };
 
 struct sessions {
@@ -234,6 +247,10 @@ struct session {
     struct {
         uint64_t asked, in_round;
     } propagation; /* the agent's numbers; 0: none */
+    struct {
+        uint64_t number, acked; /* of the last probe, and the bytes acknowledged before it */
+    } probe;
+    int64_t admitted_ms; /* by the loop's clock */
     int64_t connected_ms, seen_ms;
     int64_t pushed_ms; /* the time of the last commit */
     size_t sent_bytes; /* since that commit */
@@ -245,7 +262,7 @@ struct session {
     struct host_report report;
     bool is_held; /* it was welcomed during a hold */
     bool is_stamp_outdated;
-    bool has_rules; /* of its own, at the welcome */
+    bool has_rules;   /* of its own, at the welcome */
     bool was_stopped; /* the agent has ended its last session by announcing its stop */
     bool wants_listings;
     bool has_hybrid_group;
@@ -367,6 +384,7 @@ int hold_refresh(struct hold *h, struct err *err) MUST_USE;
 bool hold_has_unread_report(const struct hold *h);
 void hold_refresh_soon(struct hold *h);
 void hold_tell_hosts(struct hold *h); /* that the hold or the start has begun or ended */
+void hold_resume_all(struct list_node *waiting);
 
 /* ---- hold_start.c ---- */
 
@@ -378,6 +396,13 @@ bool hold_most_are_back(const struct server_state *s, int64_t start_ms, size_t m
 bool hold_is_witness(const struct hold *h, const struct hold_row *report);
 /* The session gets SESSION_PUSH when this may have changed. */
 bool hold_delays_welcome(const struct session *x);
+
+/* ---- hold_probe.c ---- */
+
+void hold_probe_init(struct hold *h);
+void hold_probe_done(struct hold_probe *p);
+bool hold_probe_passes(struct server_state *s, struct hold_wait *w); /* as hold_passes */
+void hold_probe_note_close(const struct session *x);
 
 /* ---- hold_reports.c ---- */
 

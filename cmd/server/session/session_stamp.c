@@ -313,10 +313,10 @@ int session_check_history(struct session *x, const struct node *hello, struct er
     const struct server_state *s = x->server;
     struct hold_row *row = &x->report.row;
     struct stamp stamp;
+    struct err expired;
 
-    *row = (struct hold_row){.host = str_from(x->host_id),
-                             .revision = -1,
-                             .is_witness = !node_is_true(hello, "started")};
+    *row = (struct hold_row){.host = str_from(x->host_id), .revision = -1};
+    row->is_witness = !node_is_true(hello, "started") && !hold_check_expiry(s, row->host, &expired);
     if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
         return 0;
     if (read_stamp(s, node_text(hello, "stamp"), &stamp)) {

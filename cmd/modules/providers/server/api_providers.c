@@ -149,6 +149,7 @@ static const struct api_route routes[] = {
     {"GET", "/v1/login", ACCESS_ANYONE, api_list_logins,
      .summary = "List the providers that offer a login"},
     {"POST", "/v1/login", ACCESS_ANYONE, api_log_in, .body_max = LOGIN_BODY_BYTES,
+     .issues_credentials = true,
      .summary = "Exchange a provider's token for a credential", .body = api_login_body,
      .details = "503 with Retry-After while the provider's keys are fetched."},
     {"DELETE", "/v1/login", ACCESS_VIEW, api_log_out, .filters = true,

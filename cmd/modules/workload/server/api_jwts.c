@@ -83,9 +83,8 @@ static int read_requests(struct api_call *c, const struct registry_host *h,
     if (store_is_stale(c->server->store))
         return err_set(err, ERR_IO, "the server %s has lost contact with etcd: see weft status",
                        c->server->name);
-    if (!h || h->state != REGISTRY_ACTIVE)
-        return err_set(err, ERR_DENIED,
-                       "this host is no member (any more); join it again with a new token");
+    if (enrol_check_member(c->server, h, err))
+        return -1;
     api_read_body(c, list);
     if ((*list)->count == 0 || (*list)->count > SERVICE_JWT_REQUESTS_MAX)
         return err_set(err, ERR_INVALID, "requests must be a list of 1 to %u",
@@ -255,7 +254,7 @@ static const struct api_route routes[] = {
      .summary = "List only the key that signs JWTs", .place = API_ANY_SERVER},
     {"POST", "/v1/agent/jwts", ACCESS_AGENT, api_issue_jwts,
      .summary = "Issue JWTs to the services of a host", .body = api_jwts_body,
-     .place = API_ANY_SERVER,
+     .place = API_ANY_SERVER, .issues_credentials = true,
      .details = "Each request has `namespace`, `service`, `account` and `audience`. Its item in "
                 "`jwts` has a `token` or a `problem`, with `refused` if the host lacks the grant."},
     {0},

@@ -64,6 +64,7 @@ struct api_route {
     bool takes_documents;              /* the body is documents instead */
     bool has_findings;                 /* its `warnings` are findings, not sentences */
     bool only_reads;                   /* it changes nothing, although it is not a GET */
+    bool issues_credentials;           /* so it waits as a token does (dispatch/barrier.c) */
     size_t body_max;                   /* if it takes larger bodies than others do */
     enum api_place place;
     /* Runs before forwarding, because a writer of an earlier release lacks the check. */

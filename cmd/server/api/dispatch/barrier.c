@@ -1,7 +1,7 @@
 /* The entrance of the API. A request waits until this server's copy of the store has every write
  * that was acknowledged before it arrived. A request that writes then waits for its turn at the
- * writer. With a single server nothing waits for these. After a start, a request with a token waits
- * until the hosts can have shown that the server has lost its revocation (session/hold.h).
+ * writer. With a single server nothing waits for these. A request that has a token or asks for
+ * credentials first waits until the hosts can have shown a lost revocation (session/hold.h).
  *
  * Errors:  if that cannot be established, the request is served from the copy with a Warning field,
  *          but no host is told that it is not a member.
@@ -111,13 +111,14 @@ static void on_started(struct hold_wait *start)
         on_passed(&w->wait, !store_is_stale(store));
 }
 
-/* Joins and logins have theirs in the body. A host that recovers must be able to report. */
-static bool has_token(const struct serve_request *r)
+static bool may_be_revoked(const struct serve_request *r)
 {
-    const struct api_route *route = api_writing_route(r);
+    const struct api_route *route;
 
-    return role_has_token(r) ||
-           (route && route->access == ACCESS_ANYONE && !str_eq(r->path, STR("/v1/agent/recover")));
+    if (role_has_token(r))
+        return true;
+    route = api_permitted_route(r);
+    return route && route->issues_credentials;
 }
 
 void api_handle(struct serve_request *r)
@@ -136,8 +137,6 @@ void api_handle(struct serve_request *r)
     r->on_gone = on_gone;
     w->start.resume = on_started;
     list_init(&w->start.link);
-    if (hold_is_starting(s) && has_token(r))
-        hold_await_start(s, &w->start);
-    else
+    if (!may_be_revoked(r) || hold_passes(s, &w->start))
         on_started(&w->start);
 }

@@ -228,16 +228,21 @@ void api_dispatch(struct serve_request *r)
     buf_done(&allowed);
 }
 
-const struct api_route *api_writing_route(const struct serve_request *r)
+const struct api_route *api_permitted_route(const struct serve_request *r)
 {
     const struct api *api = r->owner;
     struct api_call c = {0};
     const struct api_route *route = find_route(&c, r, NULL);
 
-    return route && route->place == API_BY_METHOD && strcmp(route->method, "GET") != 0 &&
-                   role_has_access(caller_of(api->server, r).role, route->access)
-               ? route
-               : NULL;
+    return route && role_has_access(caller_of(api->server, r).role, route->access) ? route : NULL;
+}
+
+const struct api_route *api_writing_route(const struct serve_request *r)
+{
+    const struct api_route *route = api_permitted_route(r);
+
+    return route && route->place == API_BY_METHOD && strcmp(route->method, "GET") != 0 ? route
+                                                                                       : NULL;
 }
 
 void api_body_limit(const struct serve_request *r, size_t *max)

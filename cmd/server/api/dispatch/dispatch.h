@@ -4,7 +4,9 @@
 
 #include "cmd/server/api/call/api_call.h"
 
-/* The route of a request that writes, if its caller may use it; else NULL. */
+/* The route of a request, if its caller may use it; else NULL. */
+const struct api_route *api_permitted_route(const struct serve_request *r);
+/* The same, if the request writes. */
 const struct api_route *api_writing_route(const struct serve_request *r);
 
 /* Only for a request that has come through api_handle. */
