@@ -376,6 +376,9 @@ def test_by_hand_the_agent_of_a_unit_is_not_replaced(unit):
 
 
 def test_an_agent_that_hangs_when_its_successor_comes_is_killed(unit):
+    def kills():  # the journal may not know the unit of a process that ends at once
+        return h.must("journalctl", "--no-pager", "-o", "cat").count("hangs: killing it")
+
     h = unit["web"]
     typo = pathlib.Path(h.config / "services.d" / "typo.ini")
     typo.write_text("[service x]\nprt = 1\n")
@@ -385,10 +388,10 @@ def test_an_agent_that_hangs_when_its_successor_comes_is_killed(unit):
     wait_until(
         "systemd starts the next one", lambda: h.agent.show("ActiveState") == "active" and h.page("/readyz")[0] == 200
     )
-    assert "hangs: killing it" in h.agent.journal()
+    wait_until("the successor has killed it", lambda: kills() == 1)
     h.must("kill", "-STOP", h.must("pgrep", "-P", str(main_process(h)), "-x", "weft").strip())
     h.must("systemctl", "restart", "weft-agent")
-    assert h.agent.journal().count("hangs: killing it") == 2
+    wait_until("the unit's stop has killed it", lambda: kills() == 2)
     unit.wait_service(unit["shop"], "http://web:8080/")
 
 
