@@ -5,6 +5,7 @@
 
 #include "mesh/catalog/catalog.h"
 #include "mesh/document/decode.h"
+#include "mesh/kinds/borrowed_rules.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
@@ -112,6 +113,14 @@ static void merge_policies(struct compiler *b, struct str host, const struct she
     }
 }
 
+/* The host whose rules count where the service has none for its own name (borrowed_rules.h). */
+static struct str lender_of(struct compiler *b, const struct service *s, struct str fqdn)
+{
+    const struct str name = borrowed_rules_lender(catalog_object(b->c, KIND_SERVICE, s->ns, s->name));
+
+    return name.n && !s->since_s ? model_fqdn(&b->tmp, name, s->ns, b->c->domain) : fqdn;
+}
+
 /* Namespace of the caller, then of the service, then the root: the first that has a match wins
  * whole. */
 static void find_policy(struct compiler *b, const struct service *s, struct str caller, bool is_inbound, struct policy *out)
@@ -121,15 +130,18 @@ static void find_policy(struct compiler *b, const struct service *s, struct str 
         {s->ns, caller, false, is_inbound},
         {b->c->root_namespace, caller, false, is_inbound},
     };
-    struct str fqdn = arena_lower(&b->tmp, s->fqdn);
-    bool skips_caller = !str_eq(caller, s->ns) && compile_is_trusted_host(b, fqdn, caller);
+    struct str fqdn = arena_lower(&b->tmp, s->fqdn), lender = lender_of(b, s, fqdn);
+    bool skips_caller = !str_eq(caller, s->ns) &&
+                        (compile_is_trusted_host(b, fqdn, caller) || compile_is_trusted_host(b, lender, caller));
 
     *out = (struct policy){0};
     for (size_t i = skips_caller; i < COUNT(shelves); i++) {
-        struct str host = best_policy_host(b, fqdn, &shelves[i]);
+        struct str host = any_usable(b, fqdn, &shelves[i]) ? fqdn : best_policy_host(b, lender, &shelves[i]);
 
         if (host.n) {
             merge_policies(b, host, &shelves[i], out);
+            if (!str_eq(host, fqdn) && str_eq(host, lender))
+                out->subset_count = 0; /* no route can name them */
             return;
         }
     }

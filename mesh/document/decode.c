@@ -11,6 +11,7 @@
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
 #include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/borrowed_rules.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
@@ -99,8 +100,10 @@ static const struct kind *decode_kind(const struct decoder *d, const struct node
     return k;
 }
 
-static void check_by_address_annotation(const struct decoder *d, const struct node *n)
+static void check_service_annotation(const struct decoder *d, const struct node *n)
 {
+    struct err err;
+
     if (d->m->kind->id != KIND_SERVICE)
         decode_point_at_key(decode_fail(d, n, FIND_VALUE, "annotation %.*s is for Service only", STR_ARG(n->key)), n);
     else if (str_eq(n->key, STR(BY_ADDRESS_ANNOTATION)) && !str_eq(n->text, STR(BY_ADDRESS_ROUTED)) &&
@@ -108,6 +111,8 @@ static void check_by_address_annotation(const struct decoder *d, const struct no
         (void)decode_fail(d, n, FIND_VALUE, "must be " BY_ADDRESS_ROUTED " or " BY_ADDRESS_DIRECT);
     else if (str_eq(n->key, STR(MONITORS_ANNOTATION)) && !by_address_is_list(n->text))
         (void)decode_fail(d, n, FIND_VALUE, "must be names of hosts or services, separated by commas");
+    else if (str_eq(n->key, STR(BORROWED_RULES_ANNOTATION)) && common_check_label(n->text, &err))
+        (void)decode_fail(d, n, FIND_VALUE, "must be the short name of a service of this namespace");
 }
 
 /* A Service has no exportTo in its spec, so Istio reads it here: namespaces by comma. */
@@ -167,8 +172,9 @@ static void check_annotation(const struct decoder *d, const struct node *n)
         check_authorities_annotation(d, n);
     else if (str_eq(n->key, STR(EXPORT_TO_ANNOTATION)))
         check_export_annotation(d, n);
-    else if (str_eq(n->key, STR(BY_ADDRESS_ANNOTATION)) || str_eq(n->key, STR(MONITORS_ANNOTATION)))
-        check_by_address_annotation(d, n);
+    else if (str_eq(n->key, STR(BY_ADDRESS_ANNOTATION)) || str_eq(n->key, STR(MONITORS_ANNOTATION)) ||
+             str_eq(n->key, STR(BORROWED_RULES_ANNOTATION)))
+        check_service_annotation(d, n);
     else if (str_eq(n->key, STR("proxy.istio.io/config")))
         decode_point_at_key(decode_fail(d, n, FIND_NOT_YET, "annotation %.*s is not supported yet",
                                         STR_ARG(n->key)),

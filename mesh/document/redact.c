@@ -21,7 +21,8 @@ static const struct str naming_fields = STR_INIT(
     "hostname hostnames sectionName gatewayClassName");
 static const struct str naming_annotations = STR_INIT(
     "weft/owner weft/locked weft/gateway-scope weft/floor weft/floor-except weft/shared-providers "
-    "weft/expected weft/calls-by-address weft/monitors networking.istio.io/exportTo");
+    "weft/expected weft/calls-by-address weft/monitors weft/destination-rules-of "
+    "networking.istio.io/exportTo");
 
 static bool is_scalar(const struct node *n)
 {

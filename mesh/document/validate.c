@@ -4,6 +4,7 @@
 
 #include "mesh/format/finding_codes.h"
 #include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/borrowed_rules.h"
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway_responses.h"
@@ -97,13 +98,12 @@ static bool has_misread(const struct finding *x)
 
 #define LOCKED_ANNOTATION "weft/locked" /* see cmd/server/auth/confine.c */
 
-static const char *const annotations[] = {SUPPRESS_ANNOTATION,         IGNORE_PATH_CASE_ANNOTATION,
-                                          EXPORT_TO_ANNOTATION,        GATEWAY_SCOPE_ANNOTATION,
-                                          COMPRESSION_ANNOTATION,      COMPRESSION_TYPES_ANNOTATION,
-                                          ERROR_PAGE_TYPE_ANNOTATION,  INTERCEPT_ERRORS_ANNOTATION,
-                                          JWKS_AUTHORITIES_ANNOTATION, "istio.io/dry-run",
-                                          EXPECTED_ANNOTATION,         BY_ADDRESS_ANNOTATION,
-                                          MONITORS_ANNOTATION,         NULL};
+static const char *const annotations[] = {
+    SUPPRESS_ANNOTATION,        IGNORE_PATH_CASE_ANNOTATION, EXPORT_TO_ANNOTATION,
+    GATEWAY_SCOPE_ANNOTATION,   COMPRESSION_ANNOTATION,      COMPRESSION_TYPES_ANNOTATION,
+    ERROR_PAGE_TYPE_ANNOTATION, INTERCEPT_ERRORS_ANNOTATION, JWKS_AUTHORITIES_ANNOTATION,
+    "istio.io/dry-run",         EXPECTED_ANNOTATION,         BY_ADDRESS_ANNOTATION,
+    MONITORS_ANNOTATION,        BORROWED_RULES_ANNOTATION,   NULL};
 
 /* `known` ends with NULL, and may be NULL. */
 static void check_spelling(const struct check *c, const struct node *n, const char *const *known)

@@ -8,6 +8,7 @@
 #include "mesh/base/xxh64.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/selectors.h"
+#include "mesh/kinds/borrowed_rules.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
@@ -378,6 +379,8 @@ static void mark_object(struct change_set *t, const struct catalog *c, const str
         t->all = true;
     } else if (defines_services(o)) {
         mark_offered(t, o);
+        if (borrowed_rules_lender(o).n > 0) /* its callers get the document too */
+            mark_host(t, o->meta.name, o->meta.ns, c->domain);
     } else if (o->meta.kind->id == KIND_PEER_AUTHENTICATION) {
         mark_selected(t, c, o, &((const struct peer_authentication *)o->spec)->selector.labels);
     } else if (o->meta.kind->id == KIND_SIDECAR) {

@@ -5,6 +5,7 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/selectors.h"
 #include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/borrowed_rules.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
@@ -183,6 +184,20 @@ static void put_destination_rules(struct view_builder *x, struct str fqdn)
     }
 }
 
+/* The document tells the host whose rules the service takes. */
+static void put_borrowed_rules(struct view_builder *x, const struct service *s)
+{
+    const struct object *o = catalog_object(x->all, KIND_SERVICE, s->ns, s->name);
+    struct str lender = borrowed_rules_lender(o);
+
+    if (lender.n == 0)
+        return;
+    lender = model_fqdn(&x->arena, lender, s->ns, x->all->domain);
+    record_name(x, VIEW_HOST, lender, STR_NONE);
+    view_put_object(&x->to, o);
+    put_destination_rules(x, lender);
+}
+
 /* Include the endpoints and rules of a service. This may add further services. */
 static void put_service_rules(struct view_builder *x, const struct service *s)
 {
@@ -194,6 +209,7 @@ static void put_service_rules(struct view_builder *x, const struct service *s)
         return;
     view_put_endpoints(&x->to, s);
     put_destination_rules(x, s->fqdn);
+    put_borrowed_rules(x, s);
     while ((o = catalog_next_rule(&c))) {
         if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || !view_is_exported(x, o) ||
             !view_imports(x, o) || !virtual_service_is_for_mesh(o->spec))
@@ -549,8 +565,10 @@ static void put_offered(struct view_builder *x, struct str ns, struct str fqdn)
     const struct service *s = map_get(&x->all->by_service, model_service_key(&x->arena, ns, fqdn));
 
     record_name(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
-    if (s)
+    if (s) {
         view_put_service(&x->to, s);
+        put_borrowed_rules(x, s);
+    }
     put_destination_rules(x, fqdn);
 }
 

@@ -380,7 +380,8 @@ static bool may_annotate(struct str key)
                  "weft/compression-types weft/error-content-type weft/intercept-errors "
                  "weft/ignore-path-case weft/jwks-ca-certificates weft/clusters "
                  "weft/before-authorizer weft/background weft/vm-config weft/plugin-config "
-                 "weft/imported-from weft/expected weft/calls-by-address weft/monitors");
+                 "weft/imported-from weft/expected weft/calls-by-address weft/monitors "
+                 "weft/destination-rules-of");
 
     for (const struct document_module *const *m = document_modules; *m; m++) {
         if (str_has_word(str_from((*m)->editors_annotations), key))

@@ -252,6 +252,8 @@ static enum change_outcome complete(struct change *x)
         message_text_check(&x->objects, x->objects.count - x->deletion_count, &x->findings);
     if (x->findings.errors == 0 && !x->is_undo)
         old_agents_check_curves(x);
+    if (x->findings.errors == 0 && !x->is_undo)
+        old_agents_check_borrowers(x);
     if (x->findings.errors)
         return CHANGE_INVALID;
     if (x->restore < 0)

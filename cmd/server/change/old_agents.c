@@ -3,10 +3,13 @@
 #include <assert.h>
 
 #include "cmd/server/peers/peers.h"
+#include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
+#include "mesh/analysis/validate_set.h"
 #include "mesh/base/version.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/document/encode.h"
+#include "mesh/kinds/borrowed_rules.h"
 #include "mesh/kinds/curves.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
@@ -90,6 +93,26 @@ void old_agents_warn(struct change *x)
                          old.oldest_agent_host, f->name)
                 ->hint = STR("upgrade those hosts first");
         arena_done(&a);
+    }
+}
+
+void old_agents_check_borrowers(struct change *x)
+{
+    const struct server_state *s = x->to->server;
+    const struct peer_status old = find_oldest_agent(s);
+
+    if (!is_before(old.oldest_agent, BORROWED_RULES_SINCE))
+        return;
+    for (size_t i = 0; i + x->deletion_count < x->objects.count; i++) {
+        const struct object *o = x->objects.items[i];
+
+        if (borrowed_rules_lender(o).n > 0 &&
+            borrowed_rules_lender(validate_index_find(publish_index(s->publish), &o->meta)).n == 0)
+            object_report(&x->findings, &o->meta, NULL, FIND_NO_EFFECT, SEVERITY_ERROR,
+                          "agents before %s would call %.*s without the DestinationRules of %.*s",
+                          BORROWED_RULES_SINCE, STR_ARG(o->meta.name),
+                          STR_ARG(borrowed_rules_lender(o)))
+                ->hint = STR("upgrade those hosts first; weft status names them");
     }
 }
 

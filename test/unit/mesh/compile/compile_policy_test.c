@@ -64,6 +64,38 @@ TEST(the_rule_of_the_callers_namespace_then_the_services_then_the_root)
     world_done(&w);
 }
 
+static void add_version(struct world *w, const char *name, const char *at, const char *annotations)
+{
+    world_service(w, "default", name, at, "http:HTTP:80:8080");
+    world_apply(w, arena_printf(&w->arena,
+                                "apiVersion: v1\nkind: Service\n"
+                                "metadata: {name: %s, namespace: default, annotations: {%s}}\n"
+                                "spec: {selector: {app: b, version: v2}, ports: [{port: 80}]}\n",
+                                name, annotations)
+                       .p);
+}
+
+TEST(a_service_borrows_rules_only_if_it_says_so_and_has_none_of_its_own)
+{
+    struct world w;
+
+    start(&w);
+    w.self.ns = STR("client");
+    add_version(&w, "b-v2", "10.1.0.2", "weft/destination-rules-of: b");
+    add_version(&w, "plain", "10.1.0.3", "");
+    destination_rule(&w, "default", "all", 1, "{host: '*.local', " SIMPLE("ROUND_ROBIN") "}");
+    CHECK_INT(balance(&w, "80||b-v2.default"), BALANCE_ROUND_ROBIN);
+    destination_rule(&w, "default", "b", 1, "{host: b, subsets: [{name: s}], " SIMPLE("RANDOM") "}");
+    CHECK_INT(balance(&w, "80||b-v2.default"), BALANCE_RANDOM);
+    CHECK(world_cluster(&w, "80|s|b-v2.default") == NULL);
+    CHECK_INT(balance(&w, "80||plain.default"), BALANCE_ROUND_ROBIN);
+    destination_rule(&w, "default", "own", 2, "{host: b-v2}");
+    CHECK_INT(balance(&w, "80||b-v2.default"), BALANCE_LEAST_REQUEST);
+    destination_rule(&w, "client", "c", 1, "{host: " B_HOST ", " SIMPLE("RANDOM") "}");
+    CHECK_INT(balance(&w, "80||b-v2.default"), BALANCE_RANDOM); /* the caller's comes first */
+    world_done(&w);
+}
+
 TEST(a_short_host_of_a_foreign_rule_means_a_service_there)
 {
     struct world w;

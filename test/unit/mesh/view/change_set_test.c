@@ -120,7 +120,9 @@ static const char *const forms[][3] = {
     {ISTIO("ServiceEntry", "domain", "shop", OUTSIDE("\"*.shop.svc.cluster.local\"")),
      ISTIO("ServiceEntry", "domain", "shop", OUTSIDE("nobody.example")),
      ISTIO("ServiceEntry", "domain", "shop", OUTSIDE("details.shop.svc.cluster.local"))},
-    {FORM("v1", "Service", "reviews", "shop", "{ports: [{port: 82, name: more}]}")},
+    {FORM("v1", "Service", "reviews", "shop", "{ports: [{port: 82, name: more}]}"),
+     FORM("v1", "Service", "reviews", "shop, annotations: {weft/destination-rules-of: ratings}",
+          "{ports: [{port: 82, name: more}]}")},
 };
 
 struct offer_of_host {
@@ -513,6 +515,20 @@ TEST(sidecars_gateways_and_peer_authentications_concern_whom_they_select)
     CHECK_INT(told_of(&r, "Gateway", "edge", 0), 1u << 5);
     CHECK_INT(told_of(&r, "PeerAuthentication", "some", 0), 1u << 2);
     CHECK(told_of(&r, "PeerAuthentication", "default", 2) & ALL_BUILT);
+    end(&r);
+}
+
+TEST(borrowed_rules_concern_the_callers_of_the_borrower)
+{
+    const unsigned caller = 1u << 3; /* of reviews alone */
+    static struct run r;
+
+    begin(&r);
+    (void)told_of(&r, "Service", "reviews", 0);
+    CHECK(!(told_of(&r, "DestinationRule", "ratings", 0) & caller));
+    CHECK(told_of(&r, "Service", "reviews", 1) & caller);
+    CHECK(told_of(&r, "DestinationRule", "ratings", 2) & caller);
+    CHECK(told_of(&r, "Service", "reviews", 0) & caller);
     end(&r);
 }
 
