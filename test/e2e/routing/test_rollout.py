@@ -162,19 +162,38 @@ def test_the_rule_of_a_team_stays_as_it_was_applied(m):
     assert serving(m) == {"v2"} and "sid=" in m["shop"].http(WEB).headers["set-cookie"]
 
 
-def test_an_edit_of_a_rule_that_versions_have_copied_is_named_and_copied_again(m):
-    def hold():
-        assert m.control.weft("rollout", "web", "--hold", "v2").returncode == 0
-        return m["shop"].http(WEB).headers.get("set-cookie", "")
+def test_the_rule_of_a_service_keeps_applying_to_the_services_of_its_versions(m):
+    def cookie():
+        m.wait_synced()
+        answer = m["shop"].http(WEB)
+        assert answer.headers["x-app"] == "v2"
+        return answer.headers.get("set-cookie", "").partition("=")[0]
+
+    def weft(*words):
+        done = m.control.weft(*words)
+        assert done.returncode == 0 and not done.stderr, done.stderr
 
     m.apply(HTTP_ROUTE)
-    assert "sid=" in hold() and not m.apply(STICKY).stderr
-    assert "Service web-v2" in m.apply(STICKY.replace("sid", "uid")).stderr
-    assert "uid=" in hold()
-    refused = m.apply_raw(STICKY.replace("loadBalancer", "tls: {mode: SIMPLE}, loadBalancer"))
-    assert refused.returncode == 4 and "Service web-v2" in refused.stderr
-    assert "Service web-v2" in m.control.weft("delete", "dr", "sticky").stderr
-    assert not hold()
+    weft("rollout", "web", "--hold", "v2")
+    held = m.revision()
+    assert cookie() == "sid"
+    edited = STICKY.replace("sid", "uid")
+    assert not m.apply(edited).stderr and cookie() == "uid"
+    weft("delete", "dr", "sticky")
+    assert cookie() == ""
+    weft("revert", str(m.revision()))
+    assert cookie() == "uid"
+    weft("rollback", str(held))
+    assert cookie() == "sid"
+    assert [rule["metadata"]["name"] for rule in m.api("GET", "/v1/dr")[1]["items"]] == ["sticky"]
+
+
+def test_a_rule_that_is_created_after_a_rollout_gives_the_versions_its_tls(m):
+    m.apply(HTTP_ROUTE.split("---")[0])
+    assert m.control.weft("rollout", "web", "--hold", "v2").returncode == 0
+    assert m["shop"].http(WEB).status == 200
+    m.apply(STICKY.replace("loadBalancer", "tls: {mode: SIMPLE, insecureSkipVerify: true}, loadBalancer"))
+    assert m["shop"].http(WEB).status == 503  # the application has no TLS
 
 
 def test_a_reader_of_its_own_namespaces_gets_only_the_counts_of_its_services(m):
@@ -225,6 +244,9 @@ def test_bad_input_changes_nothing(m):
     ):
         done = m.control.weft("rollout", *words)
         assert done.returncode == code and text in done.stderr, (words, done.stderr)
+    for lender in ("web.default", "''"):
+        done = m.apply_raw(HTTP_ROUTE.replace("created-by: rollout", "destination-rules-of: " + lender))
+        assert done.returncode == 4 and "short name" in done.stderr, done.stderr
     assert m.revision() == before
 
 

@@ -107,19 +107,12 @@ static int require_no_rollout(struct rollout *x, const struct node *routes)
 }
 
 /* What cannot be deleted is left to the next rollout. */
-static void delete_left_overs(struct rollout *x, const struct node *list)
+static void delete_left_overs(struct rollout *x)
 {
-    for (const struct node *n = list->first; n; n = n->next) {
+    for (const struct node *n = x->plan.versions.all_services->first; n; n = n->next) {
         if (versions_is_left_over(&x->plan.versions, n))
             (void)call_try_json(&x->call, "DELETE", rollout_path(&x->call.arena, n));
     }
-}
-
-static void renew_documents(struct rollout *x)
-{
-    delete_left_overs(x, x->plan.versions.all_rules);
-    delete_left_overs(x, x->plan.versions.all_services);
-    versions_renew_copies(&x->plan.versions);
 }
 
 static int start(struct rollout *x, struct node *routes)
@@ -137,7 +130,7 @@ static int start(struct rollout *x, struct node *routes)
     if (code >= 0)
         return code;
     if (o->hold.n) {
-        renew_documents(x);
+        delete_left_overs(x);
         return rollout_finish(x, plan_hold(&x->plan, o->hold), "held",
                               arena_printf(&x->call.arena, "calls go to %.*s", STR_ARG(o->hold)));
     }
@@ -149,7 +142,7 @@ static int start(struct rollout *x, struct node *routes)
     code = require_healthy(x, o->from);
     if (code >= 0)
         return code;
-    renew_documents(x);
+    delete_left_overs(x);
     return rollout_run_steps(x);
 }
 

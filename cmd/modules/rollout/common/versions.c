@@ -3,10 +3,12 @@
 #include <ctype.h>
 
 #include "cmd/operation/tree.h"
+#include "mesh/kinds/borrowed_rules.h"
 #include "mesh/schema/model.h"
 
 #define NAME_BYTES   56u /* leaves room for a number in a DNS label */
 #define CREATOR_PATH "metadata.annotations." CREATOR_ANNOTATION
+#define LENDER_PATH  "metadata.annotations." BORROWED_RULES_ANNOTATION
 
 static struct str namespace_of(const struct node *document)
 {
@@ -182,27 +184,21 @@ void versions_take_changes(struct versions *v, struct node *list)
 
 static bool is_created(const struct node *document)
 {
-    return str_starts(node_text(document, CREATOR_PATH), STR(CREATOR));
+    return str_eq(node_text(document, CREATOR_PATH), STR(CREATOR));
 }
 
-/* Return the host whose DestinationRules this Service gets, or an empty text. */
-static struct str origin_of(const struct node *service)
-{
-    const struct str creator = node_text(service, CREATOR_PATH);
-
-    return str_starts(creator, STR(CREATOR_FOR)) ? str_sub(creator, strlen(CREATOR_FOR), creator.n)
-                                                 : STR_NONE;
-}
-
-static struct node *add_service(struct versions *v, const struct node *like, struct str host,
-                                struct str version)
+/* It takes the DestinationRules of the service that it replaces, which may require TLS. */
+static struct node *add_service(struct versions *v, const struct node *like, struct str version)
 {
     struct arena *a = v->arena;
     struct node *s = versions_new_document(
         v, "v1", "Service", v->ns, arena_printf(a, "%.*s-%.*s", STR_ARG(v->name), STR_ARG(version)),
         v->all_services);
     const struct node *ports = node_path(like, "spec.ports");
+    struct str lender = node_text(like, LENDER_PATH);
 
+    if (lender.n == 0)
+        lender = like ? node_text(like, "metadata.name") : v->name;
     node_set(tree_make(a, s, "spec", NODE_MAP), STR("selector"),
              with_version(a, own_selector(v), version));
     if (ports)
@@ -216,16 +212,15 @@ static struct node *add_service(struct versions *v, const struct node *like, str
             tree_set_number(a, port, "targetPort", node_uint(n, "targetPort"));
         tree_set(a, port, "appProtocol", arena_lower(a, node_text(n, "protocol")));
     }
-    tree_set(a, s, CREATOR_PATH,
-             origin_of(like).n ? node_text(like, CREATOR_PATH)
-                               : arena_printf(a, CREATOR_FOR "%.*s", STR_ARG(host)));
+    tree_set(a, s, CREATOR_PATH, STR(CREATOR));
+    tree_set(a, s, LENDER_PATH, lender);
     node_append(v->all_services, s);
     map_put(&v->services, versions_fqdn(v, node_text(s, "metadata.name"), s), s);
     note_change(v, s);
     return s;
 }
 
-static struct node *add_rule(struct versions *v, struct str ns, struct str name, struct str host,
+static struct node *add_rule(struct versions *v, struct str ns, struct str name,
                              const struct node *like)
 {
     struct node *rule = versions_new_document(v, "networking.istio.io/v1", "DestinationRule", ns,
@@ -233,91 +228,57 @@ static struct node *add_rule(struct versions *v, struct str ns, struct str name,
 
     if (like)
         node_set(rule, STR("spec"), node_copy(v->arena, node_path(like, "spec")));
-    tree_set(v->arena, rule, "spec.host", host);
+    tree_set(v->arena, rule, "spec.host", v->fqdn);
     tree_set(v->arena, rule, CREATOR_PATH, STR(CREATOR));
     node_append(v->all_rules, rule);
     note_change(v, rule);
     return rule;
 }
 
-bool versions_agree(const struct node *a, const struct node *b, const char *path)
+/* Have both the same at this path, or both nothing? */
+static bool agree(const struct node *a, const struct node *b, const char *path)
 {
     a = node_path(a, path);
     b = node_path(b, path);
     return a && b ? node_eq(a, b) : a == b;
 }
 
-/* Return the first rule from `r` on that is for this host, and for the same callers as `like`. */
-static struct node *next_alike(const struct versions *v, struct node *r, struct str host,
-                               const struct node *like)
+/* Return the first rule from `r` on that is for the service, and for the same callers as `like`. */
+static struct node *next_alike(const struct versions *v, struct node *r, const struct node *like)
 {
-    while (r &&
-           !(str_eq(host_of_rule(v, r), host) && versions_agree(r, like, "metadata.namespace") &&
-             versions_agree(r, like, "spec.exportTo") &&
-             versions_agree(r, like, "spec.workloadSelector")))
+    while (r && !(str_eq(host_of_rule(v, r), v->fqdn) && agree(r, like, "metadata.namespace") &&
+                  agree(r, like, "spec.exportTo") && agree(r, like, "spec.workloadSelector")))
         r = r->next;
     return r;
 }
 
 /* Return the one of those that rollouts write. The others belong to whoever applies them. */
-static struct node *created_alike(struct versions *v, struct str host, const struct node *like,
-                                  struct str name)
+static struct node *created_alike(struct versions *v, const struct node *like)
 {
     struct node *r = v->all_rules->first;
 
-    while ((r = next_alike(v, r, host, like)) && !is_created(r))
+    while ((r = next_alike(v, r, like)) && !is_created(r))
         r = r->next;
     if (r)
         return r;
-    r = add_rule(v, namespace_of(like), name, host, like);
+    r = add_rule(v, namespace_of(like), arena_printf(v->arena, "%.*s-subsets", STR_ARG(v->name)),
+                 like);
     tree_remove(node_path(r, "spec.subsets"));
     tree_remove(node_path(r, "spec.trafficPolicy"));
     return r;
 }
 
-/* Return the first of those that has a traffic policy, or NULL. */
-static const struct node *find_policy(const struct versions *v, struct str host,
-                                      const struct node *like)
-{
-    struct node *r = v->all_rules->first;
-
-    while ((r = next_alike(v, r, host, like)) && !node_path(r, "spec.trafficPolicy"))
-        r = r->next;
-    return r;
-}
-
-/* A Service gets the traffic policies of the one that it replaces, which may require TLS. */
-static void copy_policies(struct versions *v, const struct node *service)
-{
-    const struct str name = node_text(service, "metadata.name"), origin = origin_of(service);
-
-    for (const struct node *r = v->all_rules->first; r; r = r->next) {
-        struct node *copy;
-
-        if (!str_eq(host_of_rule(v, r), origin) || find_policy(v, origin, r) != r)
-            continue;
-        copy = created_alike(v, versions_fqdn(v, name, service), r, name);
-        if (versions_agree(copy, r, "spec.trafficPolicy"))
-            continue;
-        tree_put(node_path(copy, "spec"), STR("trafficPolicy"),
-                 node_copy(v->arena, node_path(r, "spec.trafficPolicy")));
-        note_change(v, copy);
-    }
-}
-
 static const struct node *service_for(struct versions *v, struct str host, struct str version)
 {
-    const struct node *like = map_get(&v->services, host), *s;
+    const struct node *like = map_get(&v->services, host);
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(&v->services, &i));) {
         if (str_eq(node_text(e->value, "spec.selector.version"), version))
             return e->value;
     }
-    s = add_service(v, like ? like : find_named(v->all_services->first, "metadata.name", v->name),
-                    host, version);
-    copy_policies(v, s);
-    return s;
+    return add_service(
+        v, like ? like : find_named(v->all_services->first, "metadata.name", v->name), version);
 }
 
 /* A rule in the service's namespace hides those for all namespaces or for several hosts, so it
@@ -342,7 +303,7 @@ static void require_own_rule(struct versions *v)
         hidden = rank > best ? r : hidden;
         best = MAX(best, rank);
     }
-    (void)add_rule(v, v->ns, v->name, v->fqdn, hidden); /* it is found in the list */
+    (void)add_rule(v, v->ns, v->name, hidden); /* it is found in the list */
 }
 
 /* What rollouts make must not grow with every release. */
@@ -352,26 +313,12 @@ static bool is_unused(const struct versions *v, struct str name, struct str vers
            !find_named(node_first(v->service, "endpoints.workloads"), "labels.version", version);
 }
 
-bool versions_is_left_over(const struct versions *v, const struct node *document)
+bool versions_is_left_over(const struct versions *v, const struct node *service)
 {
-    const struct str host =
-        node_text(document, node_path(document, "spec.host") ? "spec.host" : "metadata.name");
-    const struct node *s = map_get(&v->services, versions_fqdn(v, host, document));
+    const struct str name = node_text(service, "metadata.name");
 
-    return is_created(document) &&
-           (is_unused(v, node_text(s, "metadata.name"), node_text(s, "spec.selector.version")) ||
-            (node_path(document, "spec.trafficPolicy") && str_eq(origin_of(s), v->fqdn) &&
-             !find_policy(v, v->fqdn, document)));
-}
-
-void versions_renew_copies(struct versions *v)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&v->services, &i));) {
-        if (!versions_is_left_over(v, e->value))
-            copy_policies(v, e->value);
-    }
+    return is_created(service) && map_get(&v->services, versions_fqdn(v, name, service)) &&
+           is_unused(v, name, node_text(service, "spec.selector.version"));
 }
 
 static void drop_unused_subsets(const struct versions *v, const struct node *rule)
@@ -394,13 +341,12 @@ static void require_subset(struct versions *v, const struct node *subset)
 
         if (!str_eq(host_of_rule(v, r), v->fqdn))
             continue;
-        while ((own = next_alike(v, own, v->fqdn, r)) &&
+        while ((own = next_alike(v, own, r)) &&
                !find_named(node_first(own, "spec.subsets"), "name", name))
             own = own->next;
         if (own)
             continue;
-        own =
-            created_alike(v, v->fqdn, r, arena_printf(v->arena, "%.*s-subsets", STR_ARG(v->name)));
+        own = created_alike(v, r);
         drop_unused_subsets(v, own);
         node_append(tree_make(v->arena, own, "spec.subsets", NODE_LIST),
                     node_copy(v->arena, subset));

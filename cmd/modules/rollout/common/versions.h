@@ -35,12 +35,8 @@ void versions_set(struct versions *v, const struct node *route, struct node *des
                   struct str version);
 /* Append the documents that versions_set() has made or changed since the last time. */
 void versions_take_changes(struct versions *v, struct node *list);
-/* Bring up to date the traffic policies that the Services of versions have copied. */
-void versions_renew_copies(struct versions *v);
-/* Has a rollout made this document for a version that is gone, or as a copy of one that is? */
-bool versions_is_left_over(const struct versions *v, const struct node *document);
-/* Have both the same at this path, or both nothing? Either may be NULL. */
-bool versions_agree(const struct node *a, const struct node *b, const char *path);
+/* Has a rollout made this Service for a version that is gone? */
+bool versions_is_left_over(const struct versions *v, const struct node *service);
 /* Return a document with a name that no item of `others` has. */
 struct node *versions_new_document(const struct versions *v, const char *api, const char *kind,
                                    struct str ns, struct str name, const struct node *others);

@@ -15,7 +15,6 @@
 #define ROLLOUT_ANNOTATION "weft/rollout"
 #define CREATOR_ANNOTATION "weft/created-by"
 #define CREATOR            "rollout"
-#define CREATOR_FOR        CREATOR " of " /* in a Service: the host whose rules it gets */
 #define ROUTE_FORMS        3u
 
 /* Where a kind of routes has its weights. */

@@ -1,7 +1,6 @@
 /* Rollouts in the server: the API of weft rollout, and the deadlines of its steps. */
 #include "cmd/server/state/module.h"
 #include "cmd/modules/rollout/common/rollout.h"
-#include "cmd/modules/rollout/server/copies.h"
 #include "cmd/modules/rollout/server/deadlines.h"
 #include "cmd/server/api/dispatch/operation.h"
 
@@ -64,6 +63,5 @@ const struct server_module rollout_server = {
     .open = deadlines_open,
     .close = deadlines_close,
     .problems = deadlines_note,
-    .on_change = copies_check,
     .routes = routes,
 };
