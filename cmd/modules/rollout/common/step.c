@@ -165,6 +165,19 @@ static enum step_verdict judge_latency(const struct step *s, const struct step_l
     return evidence >= CLEAR && is_still_slow ? STEP_SLOW : STEP_UNDECIDED;
 }
 
+/* Do both versions fail clearly more calls than the old one did before the step? The new one may be
+ * the cause, and these calls would hide its own failures. */
+static bool is_partial_outage(const struct step *s, enum step_end end)
+{
+    const struct call_counts *old = &s->calls.old[end], *past = &s->past[end];
+    const struct call_baseline usual = {step_share(past, COUNTER_FAILED), past->n[COUNTER_CALLS]};
+
+    return has_peers(s, end) && usual.calls >= CALL_BASELINE_MIN &&
+           2 * step_share(&s->calls.new[end], COUNTER_FAILED) >= step_share(old, COUNTER_FAILED) &&
+           call_compare_errors(old->n[COUNTER_FAILED], old->n[COUNTER_CALLS], usual, LEAST_SHARE) >=
+               2 * CLEAR;
+}
+
 enum step_verdict step_judge(const struct step *s, const struct step_limits *l, enum step_end *end)
 {
     const struct call_counts *new = s->calls.new;
@@ -188,7 +201,7 @@ enum step_verdict step_judge(const struct step *s, const struct step_limits *l, 
                : STEP_SOURCE;
     if (s->is_silent)
         lack = STEP_SILENT;
-    else if (s->counted_ms < l->each_ms)
+    else if (s->counted_ms < l->each_ms || is_partial_outage(s, *end))
         lack = STEP_OUTAGE;
     else if (new[*end].n[COUNTER_CALLS] < l->min_calls)
         lack = STEP_FEW_CALLS;

@@ -23,6 +23,9 @@ struct day {
     bool retries;             /* callers see no failure */
     bool is_silent;
     unsigned outage_s; /* from the first minute on, all calls fail */
+    double spared;     /* except for this share */
+    bool spares_new;   /* and those of the new version */
+    bool has_past;     /* the old version's calls before the rollout are known */
     unsigned each_s, max_p95_ms;
     double usual_rejections;   /* of both versions */
     double repeats;            /* the share that the new version's own agent sends again */
@@ -42,7 +45,8 @@ static void add_call(const struct day *d, bool is_new, unsigned now_s, unsigned 
                           (uniform(rng) < 0.02 ? 20 : 1) * (is_new ? 1 + d->slower + cold : 1) +
                       (is_new && d->stalls > 0 && uniform(rng) < d->stalls ? 2000 : 0);
     const bool fails = uniform(rng) < d->failures + (is_new ? d->more_failures : 0) ||
-                       (now_s > 60 && now_s <= 60 + d->outage_s) ||
+                       (now_s > 60 && now_s <= 60 + d->outage_s && !(is_new && d->spares_new) &&
+                        (d->spared <= 0 || uniform(rng) >= d->spared)) ||
                        (is_new && (*new_calls)++ < d->cold_failures && now_s <= PERIOD_S);
     const bool rejects = (!fails && is_new && uniform(rng) < d->rejections) ||
                          (d->usual_rejections > 0 && uniform(rng) < d->usual_rejections);
@@ -69,6 +73,8 @@ static enum step_verdict roll_out(const struct day *d, uint64_t seed, unsigned *
     struct step s = {0};
     enum step_end end;
 
+    for (unsigned n = 0; d->has_past && n < d->calls * 600; n++)
+        add_call(d, false, 0, &new_calls, &rng, s.past);
     for (size_t i = 0; i < COUNT(percents) && verdict == STEP_GOOD; i++) {
         s = step_next(&s, percents[i]);
         s.is_silent = d->is_silent;
@@ -87,7 +93,7 @@ static enum step_verdict roll_out(const struct day *d, uint64_t seed, unsigned *
         } while (verdict == STEP_UNDECIDED);
         assert_true(s.lasted_ms <= STEP_LENGTHS_MAX * limits.each_ms);
         assert_true(verdict != STEP_GOOD ||
-                    s.lasted_ms >= limits.each_ms + (i ? 0 : d->outage_s * 900));
+                    s.lasted_ms >= limits.each_ms + (i || d->spared > 0 ? 0 : d->outage_s * 900));
     }
     return verdict;
 }
@@ -119,6 +125,11 @@ TEST(good_versions_are_promoted_on_untidy_days)
         {"its first calls fail", 20, 20, .cold_failures = 6, .verdict = STEP_GOOD},
         {"a slower machine", 10, 20, .slower = 1.5, .verdict = STEP_GOOD},
         {"the database is away", 10, 20, 0.002, .outage_s = 120, .verdict = STEP_GOOD},
+        {"a third fails for a while", 10, 20, 0.002, .outage_s = 60, .spared = 0.7,
+         .has_past = true, .verdict = STEP_GOOD},
+        {"a third has always failed", 60, 20, 0.3, .has_past = true, .verdict = STEP_GOOD},
+        {"only the old version begins to fail", 10, 20, .outage_s = 3600, .spared = 0.7,
+         .spares_new = true, .has_past = true, .verdict = STEP_GOOD},
         {"it closes idle connections", 4, 20, .repeats = 0.01, .verdict = STEP_GOOD},
         {"some calls get 404 anyway", 4, 20, .usual_rejections = 0.03, .verdict = STEP_GOOD},
         {"many calls get 404 anyway", 4, 20, .usual_rejections = 0.2, .verdict = STEP_GOOD},
@@ -156,6 +167,8 @@ TEST(missing_numbers_never_pass)
         {"too few calls", 1, 20, .verdict = STEP_FEW_CALLS},
         {"a silent host", 10, 20, .is_silent = true, .verdict = STEP_SILENT},
         {"a lasting outage", 10, 20, .outage_s = 3600, .verdict = STEP_OUTAGE},
+        {"a lasting outage of a third", 10, 20, 0.002, .outage_s = 3600, .spared = 0.7,
+         .has_past = true, .verdict = STEP_OUTAGE},
     };
 
     check_days(days, COUNT(days));
