@@ -424,30 +424,14 @@ void compile_authorization(struct compiler *b, const struct local_service *s, st
     l->policy_count = count;
 }
 
-/* ---- callers that a policy refuses ---- */
-
-struct caller_search {
-    struct set_builder f;
-    struct str identity;
-    bool is_found;
-};
-
-static void note_caller(void *arg, enum attribute a, struct str value, const struct node *at)
+bool compile_names_caller(struct compiler *b, struct str ns, enum attribute a, struct str value,
+                          struct str identity)
 {
-    struct caller_search *x = arg;
-    struct str name = usual_spelling(x->f.a, a, value);
+    const struct object policy = {.meta.ns = ns};
+    struct set_builder f = {.b = b, .a = &b->tmp, .from = &policy};
     struct pattern p;
 
-    (void)at;
-    (void)next_alias(&x->f, a, name, 0, &name); /* else it has no other name */
-    p = pattern_of(&x->f, a, name);
-    x->is_found |= peer_pattern_has(&p, a, x->identity);
-}
-
-bool compile_refuses_caller(struct compiler *b, const struct object *policy, struct str identity)
-{
-    struct caller_search x = {{.b = b, .a = &b->tmp, .from = policy}, identity, false};
-
-    authorization_each_value_that(&policy->meta, policy->spec, true, note_caller, &x);
-    return x.is_found;
+    (void)next_alias(&f, a, value, 0, &value); /* else it has no other name */
+    p = pattern_of(&f, a, value);
+    return peer_pattern_has(&p, a, identity);
 }

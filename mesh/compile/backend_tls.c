@@ -1,7 +1,6 @@
 #include "mesh/compile/backend_tls.h"
 
 #include "mesh/catalog/catalog.h"
-#include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/kinds.h"
 
@@ -19,23 +18,6 @@ static bool selects_gateway(const struct compiler *b, const struct object *o)
     return false;
 }
 
-static bool refuses_gateway(struct compiler *b, const struct object *o)
-{
-    const struct authorization_policy *p = o->spec;
-
-    if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY ||
-        !str_eq(o->meta.ns, b->c->root_namespace) || p->target.selector.labels.count > 0 ||
-        policy_target_at(&p->target, 0))
-        return false;
-    for (size_t i = 0; i < b->self->service_count; i++) {
-        const struct local_service *s = &b->self->services[i];
-
-        if (s->is_gateway && compile_refuses_caller(b, o, s->identity))
-            return true;
-    }
-    return false;
-}
-
 struct backend_rules backend_tls_find_rules(struct compiler *b)
 {
     struct backend_rules all = {0};
@@ -46,10 +28,6 @@ struct backend_rules backend_tls_find_rules(struct compiler *b)
 
         if (destination_rule_backend_port(o).n > 0 && selects_gateway(b, o))
             multimap_add(&all.by_host, model_fqdn(&b->tmp, r->host, o->meta.ns, b->c->domain), o);
-    }
-    for (size_t i = 0; all.by_host.lists.count > 0 && !all.denial && i < b->c->object_count; i++) {
-        if (refuses_gateway(b, b->c->objects[i]))
-            all.denial = b->c->objects[i];
     }
     return all;
 }
@@ -83,8 +61,7 @@ static struct str certificate_of(struct compiler *b, const struct object *o)
 }
 
 struct backend_choice backend_tls_choose(struct compiler *b, const struct backend_rules *all,
-                                         const struct service *s, const struct service_port *port,
-                                         bool has_agents)
+                                         const struct service *s, const struct service_port *port)
 {
     struct backend_choice best = {0};
     enum fit best_fit = FIT_NONE;
@@ -108,10 +85,5 @@ struct backend_choice backend_tls_choose(struct compiler *b, const struct backen
                 best.rule = o;
         }
     }
-    if (best.rule && all->denial && has_agents)
-        best.obstacle = arena_printf(&b->tmp,
-                                     "its TLS would hide the gateway from %.*s; delete the "
-                                     "BackendTLSPolicy, and give the port the protocol https",
-                                     STR_ARG(object_label(&b->tmp, &all->denial->meta)));
     return best;
 }

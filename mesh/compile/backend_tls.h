@@ -3,9 +3,8 @@
  * Such a rule applies if it selects any gateway of the host, whichever service the host calls as.
  * It replaces only the TLS settings of the service's other rules.
  *
- * Errors:    calls fail if that TLS would show one gateway's certificate for another, or hide a
- *            gateway from a policy of the whole mesh. Hosts and documents come in any order, so
- *            weft apply cannot always refuse these.
+ * Errors:    calls fail if that TLS would show one gateway's certificate for another. Hosts and
+ *            documents come in any order, so weft apply cannot always refuse that.
  */
 #pragma once
 
@@ -13,8 +12,7 @@
 #include "mesh/compile/parts.h"
 
 struct backend_rules {
-    struct multimap by_host;     /* those that apply on this host; the caller frees it */
-    const struct object *denial; /* a policy for all workloads that refuses one of its gateways */
+    struct multimap by_host; /* those that apply on this host; the caller frees it */
 };
 
 struct backend_choice {
@@ -23,7 +21,5 @@ struct backend_choice {
 };
 
 struct backend_rules backend_tls_find_rules(struct compiler *b);
-/* `has_agents`: policies apply to some of the service's workloads. */
 struct backend_choice backend_tls_choose(struct compiler *b, const struct backend_rules *all,
-                                         const struct service *s, const struct service_port *port,
-                                         bool has_agents);
+                                         const struct service *s, const struct service_port *port);

@@ -5,6 +5,7 @@
 #include "mesh/compile/endpoints.h"
 #include "mesh/compile/parts.h"
 #include "mesh/compile/passthrough.h"
+#include "mesh/compile/refused_callers.h"
 
 #include "mesh/base/limits.h"
 #include "mesh/kinds/destination_rule.h"
@@ -264,8 +265,8 @@ struct member {
     struct workload **workloads;
     size_t workload_count, cap;
     struct policy policy;
-    bool has_agents;
     const struct backend_rules *backend_rules;
+    const struct refused_callers *refused;
 };
 
 /* An agent would take the PROXY protocol's header, which stands before everything else, for broken TLS or a broken request;
@@ -340,13 +341,30 @@ static void fill_cluster(struct compiler *b, struct cluster *c, const struct mem
     }
 }
 
-/* Without authorities, no server is accepted. The code of the finding makes it a problem of the host. */
-static void refuse_backend(struct compiler *b, struct cluster *c, struct str why)
+/* The cluster gets TLS without authorities, which accepts no server (mesh/snapshot/closed_cluster.h). The code of the finding makes it a
+ * problem of the host. */
+static void close_cluster(struct compiler *b, struct cluster *c, struct str why)
 {
-    c->origination->material = (struct tls_material){0};
-    c->origination->skip_verify = false;
-    findings_add(b->f, FIND_NOT_PERMITTED, SEVERITY_WARNING, "calls under the BackendTLSPolicy of %.*s fail: %.*s",
-                 STR_ARG(c->service_fqdn), STR_ARG(why));
+    c->tls = CLUSTER_TLS_ORIGINATE;
+    c->origination = ARENA_NEW(&c->part.arena, struct origination);
+    findings_add(b->f, FIND_NOT_PERMITTED, SEVERITY_WARNING, "calls of this host to %.*s fail: %.*s", STR_ARG(c->service_fqdn),
+                 STR_ARG(why));
+}
+
+/* Return why the calls must fail, with the remedy, if they would hide an identity from a policy that refuses it. */
+static struct str find_hidden_caller(struct compiler *b, const struct member *m, const struct service_port *port,
+                                     const struct subset *subset, const struct blocks *blocks)
+{
+    const bool shows_identity = blocks->tls ? blocks->tls->mode == CLIENT_TLS_ISTIO_MUTUAL : !b->mesh || b->mesh->auto_mtls;
+    const struct refused_caller *refused =
+        shows_identity ? NULL : refused_callers_find(m->refused, m->service, port, subset ? &subset->labels : NULL);
+
+    if (!refused)
+        return STR_NONE;
+    return arena_printf(&b->tmp, "without mutual TLS they would hide %.*s from AuthorizationPolicy %.*s; %s",
+                        STR_ARG(refused->identity), STR_ARG(refused->policy),
+                        blocks->backend_rule ? "delete the BackendTLSPolicy, and give the port the protocol https"
+                                             : "set tls.mode to ISTIO_MUTUAL in the service's DestinationRule");
 }
 
 static void service_cluster(struct compiler *b, const struct member *m,
@@ -354,8 +372,9 @@ static void service_cluster(struct compiler *b, const struct member *m,
 {
     const struct service *s = m->service;
     struct str name = compile_cluster_name(&b->tmp, port->number, subset ? subset->name : STR_NONE, arena_lower(&b->tmp, s->fqdn));
-    const struct backend_choice backend = backend_tls_choose(b, m->backend_rules, s, port, m->has_agents);
+    const struct backend_choice backend = backend_tls_choose(b, m->backend_rules, s, port);
     struct blocks blocks = {0};
+    struct str obstacle;
     struct cluster *c;
     uint64_t inputs;
 
@@ -364,14 +383,15 @@ static void service_cluster(struct compiler *b, const struct member *m,
     blocks.backend_rule = backend.rule;
     if (blocks.backend_rule)
         blocks.tls = ((const struct destination_rule *)blocks.backend_rule->spec)->traffic_policy->tls;
-    inputs = cluster_inputs(b, m, port, name, &blocks);
+    obstacle = backend.obstacle.n > 0 ? backend.obstacle : find_hidden_caller(b, m, port, subset, &blocks);
+    inputs = obstacle.n > 0 ? 0 : cluster_inputs(b, m, port, name, &blocks);
     c = inputs_find(&b->inputs, inputs);
     if (!c) {
         c = compile_new_cluster(b, name, s->is_original_dst || s->is_named ? CLUSTER_ORIGINAL_DST : CLUSTER_ENDPOINTS);
         c->part.inputs = inputs;
         fill_cluster(b, c, m, port, subset, &blocks);
-        if (backend.obstacle.n > 0)
-            refuse_backend(b, c, backend.obstacle);
+        if (obstacle.n > 0)
+            close_cluster(b, c, obstacle);
     }
     snapshot_add_cluster(b->out, c);
 }
@@ -439,7 +459,6 @@ static struct member *find_members(struct compiler *b, struct map *by_key)
         m->workloads = compile_room(&b->tmp, m->workloads, m->workload_count, &m->cap,
                                     sizeof(struct workload *));
         m->workloads[m->workload_count++] = b->c->workloads[i];
-        m->has_agents |= b->c->workloads[i]->is_mesh || b->c->workloads[i]->host_id.n > 0;
     }
     return members;
 }
@@ -447,10 +466,12 @@ static struct member *find_members(struct compiler *b, struct map *by_key)
 void compile_clusters(struct compiler *b)
 {
     struct backend_rules backend_rules = backend_tls_find_rules(b);
+    struct refused_callers refused;
     struct map by_key;
     struct member *members;
     struct cluster *passthrough = compile_new_cluster(b, STR("PassthroughCluster"), CLUSTER_ORIGINAL_DST);
 
+    refused_callers_init(&refused, b);
     map_init(&by_key);
     members = find_members(b, &by_key);
     for (size_t i = 0; i < b->service_count; i++) {
@@ -460,9 +481,11 @@ void compile_clusters(struct compiler *b)
             continue;
         compile_find_policy(b, m->service, b->ns, &m->policy);
         m->backend_rules = &backend_rules;
+        m->refused = &refused;
         clusters_of(b, m);
     }
     multimap_done(&backend_rules.by_host);
+    refused_callers_done(&refused);
     map_done(&by_key);
     passthrough_networks(b);
     passthrough->protocol = APP_TCP;

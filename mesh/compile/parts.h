@@ -519,8 +519,9 @@ void compile_tokens(struct compiler *b, const struct local_service *s, struct li
 
 void compile_authorization(struct compiler *b, const struct local_service *s, struct listener *l);
 struct pattern compile_text_pattern(struct str s); /* "a", "a*", "*a" or "*"; shares its text */
-/* Is the identity among the values by which an AuthorizationPolicy refuses calls? */
-bool compile_refuses_caller(struct compiler *b, const struct object *policy, struct str identity);
+/* Does this value of a policy in the namespace `ns` match the identity? */
+bool compile_names_caller(struct compiler *b, struct str ns, enum attribute a, struct str value,
+                          struct str identity);
 /* Collect the rules of the workload's policies that have the set's action and, for CUSTOM, name the
  * provider. Returns false if there is no such policy. That differs from an ALLOW set without rules,
  * which denies everything. With `by_server_name`, a TCP connection matches the hosts of a rule only

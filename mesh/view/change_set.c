@@ -7,6 +7,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/catalog/parts.h"
+#include "mesh/catalog/refusals.h"
 #include "mesh/catalog/selectors.h"
 #include "mesh/kinds/borrowed_rules.h"
 #include "mesh/kinds/destination_rule.h"
@@ -375,6 +376,8 @@ static void mark_object(struct change_set *t, const struct catalog *c, const str
 
     mark_selector(t, c, o);
     mark_published(t, c, o);
+    if (refusals_are_in(o))
+        change_set_add(t, VIEW_REFUSALS, o->meta.ns, STR_NONE);
     if (needs_rebuild(c, o)) {
         t->all = true;
     } else if (defines_services(o)) {

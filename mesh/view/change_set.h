@@ -17,6 +17,7 @@ enum view_name {
     VIEW_OBJECT,     /* NAMESPACE, NAME of a document that others refer to */
     VIEW_NAMESPACE,  /* policies of all its workloads, and those that name services */
     VIEW_LABEL,      /* KEY, VALUE of a workload: policies that select it */
+    VIEW_REFUSALS,   /* NAMESPACE of policies that refuse by identity */
     VIEW_HOST_CLASS, /* the shared view of a host class (view_cache.h) */
     VIEW_GATEWAYS,   /* what gateways see: rules that are bound to one, and all services */
     VIEW_ANYTHING,   /* for readers that every change affects */

@@ -20,7 +20,7 @@
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/view/view_parts.h"
 
-static void record_name(struct view_builder *x, enum view_name kind, struct str a, struct str b)
+void view_record_name(struct view_builder *x, enum view_name kind, struct str a, struct str b)
 {
     if (x->names)
         view_names_add(x->names, kind, a, b);
@@ -29,7 +29,7 @@ static void record_name(struct view_builder *x, enum view_name kind, struct str 
 static const struct object *find_object(struct view_builder *x, enum kind_id kind, struct str ns,
                                         struct str name)
 {
-    record_name(x, VIEW_OBJECT, ns, name);
+    view_record_name(x, VIEW_OBJECT, ns, name);
     return catalog_object(x->all, kind, ns, name);
 }
 
@@ -40,7 +40,7 @@ static void want_host(struct view_builder *x, struct str host, struct str ns)
     struct str fqdn = model_fqdn(&x->arena, host, ns, x->all->domain);
     const struct service *s = map_get(&x->all->services_by_fqdn, fqdn);
 
-    record_name(x, VIEW_HOST, fqdn, STR_NONE);
+    view_record_name(x, VIEW_HOST, fqdn, STR_NONE);
     for (; s; s = s->same_name) {
         const struct object *o =
             x->has_sites && view_sees(x, s) ? find_object(x, KIND_SERVICE, s->ns, s->name) : NULL;
@@ -168,11 +168,13 @@ static bool may_select(const struct view_builder *x, const struct object *o)
     return may;
 }
 
-static void put_destination_rules(struct view_builder *x, struct str fqdn)
+/* Returns true if one of them avoids the mesh's mutual TLS. */
+static bool put_destination_rules(struct view_builder *x, struct str fqdn)
 {
     struct concerned c =
         catalog_rules_of(x->all, model_fqdn(&x->arena, fqdn, STR_NONE, x->all->domain));
     const struct object *o;
+    bool has_own_tls = false;
 
     while ((o = catalog_next_rule(&c))) {
         if (o->meta.kind->id != KIND_DESTINATION_RULE || !view_is_exported(x, o) ||
@@ -181,21 +183,23 @@ static void put_destination_rules(struct view_builder *x, struct str fqdn)
         view_put_object(&x->to, o);
         if (!x->is_reserve)
             put_rule_credentials(x, o);
+        has_own_tls |= view_avoids_mesh_tls(o->spec);
     }
+    return has_own_tls;
 }
 
-/* The document tells the host whose rules the service takes. */
-static void put_borrowed_rules(struct view_builder *x, const struct service *s)
+/* The document tells the host whose rules the service takes. Returns as the above does. */
+static bool put_borrowed_rules(struct view_builder *x, const struct service *s)
 {
     const struct object *o = catalog_object(x->all, KIND_SERVICE, s->ns, s->name);
     struct str lender = borrowed_rules_lender(o);
 
     if (lender.n == 0)
-        return;
+        return false;
     lender = model_fqdn(&x->arena, lender, s->ns, x->all->domain);
-    record_name(x, VIEW_HOST, lender, STR_NONE);
+    view_record_name(x, VIEW_HOST, lender, STR_NONE);
     view_put_object(&x->to, o);
-    put_destination_rules(x, lender);
+    return put_destination_rules(x, lender);
 }
 
 /* Include the endpoints and rules of a service. This may add further services. */
@@ -204,12 +208,14 @@ static void put_service_rules(struct view_builder *x, const struct service *s)
     struct concerned c =
         catalog_rules_of(x->all, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain));
     const struct object *o;
+    bool has_own_tls;
 
     if (service_is_only_listed(s)) /* the host does not get it, and would not be told of its end */
         return;
     view_put_endpoints(&x->to, s);
-    put_destination_rules(x, s->fqdn);
-    put_borrowed_rules(x, s);
+    has_own_tls = put_destination_rules(x, s->fqdn);
+    has_own_tls |= put_borrowed_rules(x, s);
+    view_put_refusals(x, s, has_own_tls);
     while ((o = catalog_next_rule(&c))) {
         if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || !view_is_exported(x, o) ||
             !view_imports(x, o) || !virtual_service_is_for_mesh(o->spec))
@@ -304,7 +310,8 @@ static void want_passed(struct view_builder *x, const struct object *gateway,
         if (!catalog_passes(gateway, server, s) || !view_sees(x, s) || map_get(&x->wanted, s->key))
             continue;
         /* its subsets are passed, too */
-        record_name(x, VIEW_HOST, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain), STR_NONE);
+        view_record_name(x, VIEW_HOST, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain),
+                         STR_NONE);
         map_put(&x->wanted, s->key, x);
         view_put_service(&x->to, s);
     }
@@ -318,7 +325,7 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
         view_cache_documents(x->cache, LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE);
     struct map bindings; /* "ns/name" of a Gateway -> struct binding * */
 
-    record_name(x, VIEW_GATEWAYS, STR_NONE, STR_NONE);
+    view_record_name(x, VIEW_GATEWAYS, STR_NONE, STR_NONE);
     map_init(&bindings);
     for (size_t i = rules.count; i > 0; i--)
         bind_rule(x, &bindings, rules.items[i - 1]);
@@ -475,7 +482,7 @@ static void put_policy(struct view_builder *x, const struct object *o,
     for (size_t i = 0; (t = policy_target_at(target, i)); i++) {
         const struct object *to = catalog_target(x->all, o->meta.ns, t);
 
-        record_name(x, VIEW_OBJECT, o->meta.ns, t->name);
+        view_record_name(x, VIEW_OBJECT, o->meta.ns, t->name);
         if (to)
             view_put_object(&x->to, to);
     }
@@ -484,12 +491,12 @@ static void put_policy(struct view_builder *x, const struct object *o,
 static void record_workloads(struct view_builder *x)
 {
     for (size_t i = 0; i < x->namespace_count; i++)
-        record_name(x, VIEW_NAMESPACE, x->namespaces[i], STR_NONE);
+        view_record_name(x, VIEW_NAMESPACE, x->namespaces[i], STR_NONE);
     for (size_t i = 0; i < x->v->service_count; i++) {
         const struct labels *labels = &x->v->services[i].labels;
 
         for (size_t k = 0; k < labels->count; k++)
-            record_name(x, VIEW_LABEL, labels->items[k].key, labels->items[k].value);
+            view_record_name(x, VIEW_LABEL, labels->items[k].key, labels->items[k].value);
     }
 }
 
@@ -564,12 +571,12 @@ static void put_offered(struct view_builder *x, struct str ns, struct str fqdn)
 {
     const struct service *s = map_get(&x->all->by_service, model_service_key(&x->arena, ns, fqdn));
 
-    record_name(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
+    view_record_name(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
     if (s) {
         view_put_service(&x->to, s);
-        put_borrowed_rules(x, s);
+        (void)put_borrowed_rules(x, s); /* as below */
     }
-    put_destination_rules(x, fqdn);
+    (void)put_destination_rules(x, fqdn); /* for the limits of the server's side */
 }
 
 static void put_offers(struct view_builder *x, const struct local_service *own,
@@ -631,7 +638,7 @@ static void record_subscription(struct view_builder *x, struct str key)
     struct str fqdn = key, ns;
 
     if (str_cut(&fqdn, '/', &ns))
-        record_name(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
+        view_record_name(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
 }
 
 /* A host subscribes to "WorkloadGroup/NAMESPACE/NAME" to register by that group. No service has

@@ -4,6 +4,7 @@
 #include "mesh/base/xxh64.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
+#include "mesh/catalog/refusals.h"
 #include "mesh/catalog/selectors.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
@@ -118,6 +119,8 @@ void view_cache_index(struct view_cache *x, struct object *o, bool is_added)
 
     index_site(x, o, is_added);
     index_giving_labels(x, o, is_added);
+    if (refusals_are_in(o))
+        set_listed(x, list_key(LIST_REFUSALS, o->meta.ns, STR_NONE, STR_NONE), o, is_added);
     if (o->meta.kind->id == KIND_SIDECAR)
         index_sidecar(x, o, is_added);
     if (o->meta.kind->id == KIND_GATEWAY)

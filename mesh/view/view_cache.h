@@ -63,6 +63,7 @@ enum document_list {
     /* access policies with a target or a listed selector (selectors.h), by its `app` */
     LIST_SELECTORS,
     LIST_SITE_ROUTES, /* VirtualServices of sites, by the first label of each destination */
+    LIST_REFUSALS,    /* policies that refuse by identity (mesh/catalog/refusals.h) */
 };
 struct multimap_list view_cache_documents(const struct view_cache *x, enum document_list list,
                                           struct str ns, struct str a, struct str b);

@@ -316,6 +316,17 @@ void view_put_listing(struct view_out *x, const struct service *s)
     put_text(x, key, key, 0);
 }
 
+void view_put_own_text(struct view_out *x, struct str key)
+{
+    struct catalog *c = x->picked;
+    size_t cap = c ? c->source_count : 0;
+
+    if (c)
+        ARRAY_PUSH(c->sources, c->source_count, cap, resource_new(key, buf_str(&x->text)));
+    else
+        resources_put(x->set, key, buf_str(&x->text));
+}
+
 void view_put_listings_mark(struct view_out *x)
 {
     struct json_writer w = json_writer(&x->text);

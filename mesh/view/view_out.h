@@ -32,6 +32,8 @@ void view_put_service(struct view_out *x, const struct service *s);
 void view_put_members(struct view_out *x, const struct service *s);
 void view_put_endpoints(struct view_out *x, const struct service *s);
 void view_put_listing(struct view_out *x, const struct service *s);
+/* Put x->text, which is made for this host alone. */
+void view_put_own_text(struct view_out *x, struct str key);
 void view_put_listings_mark(struct view_out *x);
 void view_put_mesh(struct view_out *x, struct str gateways); /* see gateway_identities.h */
 void view_put_networks(struct view_out *x, const struct viewer *v);

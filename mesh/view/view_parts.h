@@ -30,6 +30,7 @@ struct view_builder {
 
 void view_begin(struct view_builder *x); /* `all` and `cache` are set */
 void view_end(struct view_builder *x);
+void view_record_name(struct view_builder *x, enum view_name kind, struct str a, struct str b);
 
 /* Is the document exported to one of the host's namespaces? */
 bool view_is_exported(const struct view_builder *x, const struct object *o);
@@ -54,6 +55,13 @@ void host_class_add_rule(struct host_class *a, const struct object *o);
 
 void view_put_selectors(struct view_builder *x); /* mesh/catalog/selectors.h */
 void view_put_sites(struct view_builder *x);     /* mesh/catalog/site_routes.h */
+
+struct destination_rule;
+
+/* Does the rule make some calls without the mesh's mutual TLS? */
+bool view_avoids_mesh_tls(const struct destination_rule *r);
+/* See mesh/catalog/refusals.h. `has_own_tls`: the view has such a rule for the service. */
+void view_put_refusals(struct view_builder *x, const struct service *s, bool has_own_tls);
 
 /* Return the name of the Credential that pulls an extension's module, or that has the users of an
  * AuthorizationPolicy. Empty: there is none. */

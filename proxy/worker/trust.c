@@ -1,5 +1,6 @@
 #include "proxy/worker/trust.h"
 
+#include "mesh/snapshot/closed_cluster.h"
 #include "pki/creds.h"
 #include "proxy/wire/tls_trust.h"
 
@@ -85,7 +86,7 @@ bool trust_review_server(struct worker *w, struct trust *t, struct tls *tls,
     struct worker_identity *id;
 
     if (!tls)
-        return settle(w, t, true);
+        return settle(w, t, !now || !cluster_is_closed(now));
     if (tls_mesh_identity(tls).n > 0) {
         id = worker_identity(w, tls_mesh_identity(tls));
         d.context = id ? worker_client_context(w, id, UPSTREAM_TCP, OFFER_NOTHING, true) : NULL;

@@ -18,6 +18,7 @@
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/missing_service.h"
 #include "mesh/schema/namespace_list.h"
+#include "mesh/snapshot/closed_cluster.h"
 #include "proxy/http/edit.h"
 #include "proxy/http/received_path.h"
 #include "proxy/http/route.h"
@@ -625,6 +626,16 @@ static bool explain_protocol(struct explanation *e, const struct cluster *c)
     return true;
 }
 
+/* Returns false if the caller's agent fails every call. */
+static bool explain_open(struct explanation *e, const struct cluster *c)
+{
+    const char *why = "the calling host refuses its settings of TLS, and weft status says why";
+
+    if (cluster_is_closed(c))
+        explain_refuse(e, STEP_TLS, explain_refusal(e, why, 503), STR_NONE, 0);
+    return !cluster_is_closed(c);
+}
+
 static void explain_cluster(struct explanation *e, struct str name, struct groups *g)
 {
     const struct cluster *c = snapshot_cluster(e->rules, name);
@@ -633,7 +644,7 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
 
     if (c) {
         note_destination(e, c);
-        if (!explain_protocol(e, c))
+        if (!explain_protocol(e, c) || !explain_open(e, c))
             return;
         explain_weaker_defaults(e, c);
         if (c->http == CLUSTER_HTTP2 && !e->is_connection && endpoints + names > 0)

@@ -5,12 +5,15 @@ import json
 import pytest
 from conftest import APP
 from fixtures.gateway_routes import document, gateway, listener, reference, route, rule
+from held import EVENT_PORT, Held, serve
 from mesh import ON_ENVOY, Mesh, wait_until
 from sites import self_signed
 
 FOR_ALL = {"namespaces": {"from": "All"}}
 SHARED = "infra/shared"
 ISTIO = "networking.istio.io"
+SECURITY = "security.istio.io/v1"
+GATEWAY = "cluster.local/ns/infra/sa/shared"
 
 
 @pytest.fixture(scope="module")
@@ -23,6 +26,8 @@ def mesh():
         pem, key = ({name: m.control.dir / f"{name}.{end}" for name in ("vault", "gateway")} for end in ("pem", "key"))
         shop = m.host("shop").service("web", 8080, protocol="http", namespace="shop").app("web", 8080, APP, NAME="web")
         shop.service("vault", 8443, protocol="tcp", namespace="shop")
+        shop.service("safe", 8444, protocol="tcp", namespace="shop")
+        shop.app("safe", 8444, APP, NAME="safe", CERT=pem["vault"], KEY=key["vault"])
         shop.app("vault", 8443, APP, NAME="vault", CERT=pem["vault"], KEY=key["vault"], CLIENTS=pem["gateway"]).join()
         edge = m.host("edge").service("shared", 0, kind="gateway", namespace="infra")
         if not ON_ENVOY:  # which has no service beside a gateway
@@ -115,6 +120,115 @@ def test_a_backend_is_called_with_the_tls_of_its_policy_or_not_at_all(m):
         wait_until("a refusal is a problem", lambda w=wanted: ("would hide" in problems(m, "edge")) == (w == "503"))
     assert "calls that need it fail" in weft(m, "delete", "credential/ca", "-n", "shop")
     expect(m, "http://shop.test/vault", "503")
+
+
+def access(name, source, action="DENY", rule=None, **target):
+    rules = [{"from": [{"source": source}], **(rule or {})}]
+    return {
+        **document("AuthorizationPolicy", name, {"action": action, "rules": rules, **target}),
+        "apiVersion": SECURITY,
+    }
+
+
+def selecting(**labels):
+    return {"selector": {"matchLabels": labels}}
+
+
+def publish_vault(m, *more):
+    shared = gateway(SHARED, listener(allowedRoutes=FOR_ALL))
+    shared["spec"]["tls"] = {"backend": {"clientCertificateRef": {"name": "gateway"}}}
+    weft(m, "credential", "create", "ca", "-n", "shop", "--ca", "vault.pem")
+    apply(m, shared, route("shop/site", SHARED, "shop.test", rule("vault", port=8443)), *more)
+
+
+def expect_hidden(m, is_hidden):
+    expect(m, "http://shop.test/", "503" if is_hidden else "vault 200")
+    wait_until("a refusal is a problem", lambda: ("would hide" in problems(m, "edge")) == is_hidden)
+
+
+@pytest.mark.with_envoy
+def test_the_tls_of_a_backend_hides_no_gateway_from_a_policy_that_refuses_it(m):
+    vault, infra = selecting(app="vault"), {"namespaces": ["infra"]}
+    by_name = {"targetRefs": [{"kind": "Service", "name": "vault"}]}
+    account = {"when": [{"key": "source.serviceAccount", "values": [SHARED]}]}
+    refusing = [
+        access("shop/one", {"principals": [GATEWAY]}, **vault),
+        access("shop/one", infra),
+        access("shop/one", {"serviceAccounts": [SHARED]}, **by_name),
+        access("shop/one", {"notPrincipals": [GATEWAY]}, "ALLOW", **vault),
+        access("shop/one", {"ipBlocks": ["0.0.0.0/0"]}, rule=account, **vault),
+    ]
+    harmless = [
+        access("shop/one", {"principals": ["cluster.local/ns/infra/sa/other"]}, **vault),
+        access("shop/one", {"principals": [GATEWAY]}, **selecting(app="web")),
+        access("shop/one", infra, rule={"to": [{"operation": {"ports": ["8080"]}}]}),
+        access("shop/one", {"notNamespaces": ["other"]}, "ALLOW", **vault),
+        access("shop/one", {**infra, "notPrincipals": [GATEWAY]}, **vault),
+    ]
+    publish_vault(m, policy("vault"))
+    expect_hidden(m, False)
+    for closes, opens in zip(refusing, harmless):
+        apply(m, closes)
+        expect_hidden(m, True)
+        assert "AuthorizationPolicy shop/one" in problems(m, "edge")
+        apply(m, opens)
+        expect_hidden(m, False)
+
+
+def test_a_gateway_stays_refused_in_any_order_of_arrival(m):
+    def peers(mode):
+        return {**document("PeerAuthentication", "shop/default", {"mtls": {"mode": mode}}), "apiVersion": SECURITY}
+
+    publish_vault(m, access("shop/one", {"principals": [GATEWAY]}, **selecting(app="vault")), peers("STRICT"))
+    apply(m, policy("vault"))
+    for mode in "PERMISSIVE", "DISABLE":
+        apply(m, peers(mode))
+        expect_hidden(m, True)
+    assert "delete the BackendTLSPolicy" in weft(m, "status", code=None)
+    answer = m.api("POST", "/v1/explain", {"caller": SHARED, "service": "shop.test", "port": "80", "path": "/"})[1]
+    assert not answer["allowed"], answer
+    apply(m, peers("PERMISSIVE"), access("shop/one", {"principals": [GATEWAY]}, **selecting(tier="secret")))
+    expect_hidden(m, False)
+    later = m.host("later").service("vault", 8443, protocol="tcp", namespace="shop", label_tier="secret")
+    later.join(services="shop/vault", labels="tier=secret").settle()
+    expect_hidden(m, True)
+    weft(m, "delete", "ap/one", "-n", "shop")
+    wait_until("the problem ends", lambda: "would hide" not in problems(m, "edge"))
+    later.agent.stop()
+    weft(m, "host", "remove", "later")
+
+
+@pytest.mark.parametrize("mode", ["DISABLE", "SIMPLE", "MUTUAL", "without auto mTLS"])
+def test_a_destination_rule_hides_no_caller_from_a_policy_that_refuses_it(m, mode):
+    name, port = ("vault", 8443) if mode == "MUTUAL" else ("safe", 8444) if mode == "SIMPLE" else ("web", 8080)
+    pem, key = (str(m.control.dir / f"gateway.{end}") for end in ("pem", "key"))
+    tls = {"mode": mode} if name == "web" else {"mode": mode, "insecureSkipVerify": True}
+    tls |= {"clientCertificate": pem, "privateKey": key} if mode == "MUTUAL" else {}
+    setting = istio("DestinationRule", f"shop/{name}", host=name, trafficPolicy={"tls": tls})
+    if mode == "without auto mTLS":
+        setting = document("MeshConfig", "istio-system/default", {"enableAutoMtls": False})
+        setting["apiVersion"] = "mesh.istio.io/v1alpha1"
+    url = f"http://{name}.shop:{port}/"
+    apply(m, setting, access("shop/one", {"namespaces": ["other"]}, **selecting(app=name)))
+    m.wait_service(m["edge"], url)
+    apply(m, access("shop/one", {"namespaces": ["bank"]}, **selecting(app=name)))
+    m.wait_service(m["edge"], url, good=lambda a: a.status != 200)
+    wait_until("a refusal is a problem", lambda: "would hide" in problems(m, "edge"))
+    assert m["edge"].http(url).status != 200
+    m.wait_service(m["shop"], url)
+
+
+def test_a_new_policy_ends_the_plaintext_connection_of_a_caller_that_it_refuses():
+    port = EVENT_PORT + 1
+    with Mesh() as m:
+        m.server()
+        serve(m.host("db"), port).service("db", port, protocol="tcp").join().settle()
+        client = m.host("client").join().settle()
+        apply(m, istio("DestinationRule", "default/db", host="db", trafficPolicy={"tls": {"mode": "DISABLE"}}))
+        stream = Held(client, "TCP", client.run("getent ahostsv4 db").stdout.split()[0], port, "db")
+        with stream.socket, stream.file:
+            apply(m, access("default/one", {"namespaces": ["default"]}, **selecting(app="db")))
+            wait_until("the connection ends", lambda: not stream.carries(b"line\n"))
 
 
 def test_the_gateways_of_a_host_need_the_same_client_certificate():

@@ -18,6 +18,7 @@
 #define OUTSIDE(host)               "{hosts: [" host "], ports: [{number: 80, name: http, protocol: HTTP}]}"
 #define PEERS(name, ns, spec)       FORM("security.istio.io/v1", "PeerAuthentication", name, ns, spec)
 #define POLICY(name, ns, spec)      FORM("security.istio.io/v1", "AuthorizationPolicy", name, ns, spec)
+#define FROM_SHOP                   "{from: [{source: {namespaces: [shop]}}]}"
 
 /* Each may be there or not, in one of its forms. The first RULES make no services. */
 static const char *const forms[][3] = {
@@ -64,7 +65,14 @@ static const char *const forms[][3] = {
     {POLICY("tier", "shop", "{selector: {matchLabels: {tier: secret}}}"),
      POLICY("tier", "shop", "{selector: {matchLabels: {version: v3, app: ratings}}}"),
      POLICY("tier", "istio-system", "{selector: {matchLabels: {tier: open}}}")},
-#define RULES 12
+    {POLICY("refuse", "shop", "{action: DENY, rules: [" FROM_SHOP "]}"),
+     POLICY("refuse", "shop",
+            "{action: DENY, targetRef: {kind: Service, name: newest}, rules: [" FROM_SHOP "]}"),
+     POLICY("refuse", "istio-system",
+            "{action: DENY, selector: {matchLabels: {version: v2}}, rules: [" FROM_SHOP "]}")},
+    {ISTIO("DestinationRule", "plain", "shop",
+           "{host: details, trafficPolicy: {tls: {mode: DISABLE}}}")},
+#define RULES 14
     {ISTIO("Sidecar", "default", "shop",
            "{egress: [{hosts: [\"./ratings.shop.svc.cluster.local\"]}]}"),
      ISTIO("Sidecar", "default", "shop", "{egress: [{hosts: [\"./*\"]}]}")},
