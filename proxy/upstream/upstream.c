@@ -733,10 +733,13 @@ static void dial_remote(struct upstream *u, const struct upstream_target *t)
     (void)io_connecting(&u->io, &u->task, 0, fd, error); /* asked for in on_connect */
 }
 
-/* From another network to this very host: its mutual TLS ends at our own inbound port, which needs a socket for that. */
+/* To our own inbound port, which needs a socket to read TLS or a PROXY header. A connection that the agent originates may serve
+ * several callers, and so comes from the host's address. */
 static void dial_inside(struct upstream *u, const struct upstream_target *t)
 {
-    int error, fd = u->worker->proxy->open_inside(u->worker, &t->source, &t->addr, &error);
+    const bool is_originated = t->endpoint && t->cluster->tls != CLUSTER_TLS_PASSED;
+    const struct addr from = is_originated ? addr_with_port(t->addr, 0) : t->source;
+    int error, fd = u->worker->proxy->open_inside(u->worker, &from, &t->addr, &error);
 
     (void)io_connecting(&u->io, &u->task, 0, fd, error); /* asked for in on_connect */
 }
@@ -764,7 +767,7 @@ static bool is_for_inbound(const struct upstream_target *t)
     const struct cluster *c = t->cluster;
 
     if (t->endpoint)
-        return c->tls == CLUSTER_TLS_PASSED && t->endpoint->is_local;
+        return t->endpoint->is_local;
     return c->balance == BALANCE_DIALLED && c->endpoints &&
            (endpoint_set_is_own(c->endpoints, &t->addr) || local_address_exists(&t->addr));
 }

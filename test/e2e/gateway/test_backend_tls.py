@@ -231,6 +231,15 @@ def test_a_new_policy_ends_the_plaintext_connection_of_a_caller_that_it_refuses(
             wait_until("the connection ends", lambda: not stream.carries(b"line\n"))
 
 
+def test_tls_to_a_service_of_the_same_host_passes_its_policies(m):
+    url = "http://safe.shop:8444/"
+    tls = {"mode": "SIMPLE", "insecureSkipVerify": True}
+    apply(m, istio("DestinationRule", "shop/safe", host="safe", trafficPolicy={"tls": tls}))
+    m.wait_service(m["shop"], url)
+    apply(m, access("shop/one", {"namespaces": ["other"]}, "ALLOW", **selecting(app="safe")))
+    m.wait_service(m["shop"], url, good=lambda a: a.status != 200)
+
+
 def test_the_gateways_of_a_host_need_the_same_client_certificate():
     def showing(name, port, credential):
         one = gateway(f"infra/{name}", listener(port))
