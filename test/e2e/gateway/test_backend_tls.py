@@ -175,6 +175,25 @@ def test_the_tls_of_a_backend_hides_no_gateway_from_a_policy_that_refuses_it(m):
         expect_hidden(m, False)
 
 
+@pytest.mark.parametrize("kind", ["BackendTLSPolicy", "DestinationRule"])
+def test_the_service_of_a_version_takes_the_tls_of_the_whole_service(m, kind):
+    """`weft rollout` makes such Services."""
+    spec = {"selector": {"app": "safe"}, "ports": [{"name": "tcp", "port": 8444}]}
+    version = {**document("Service", "shop/safe-v2", spec), "apiVersion": "v1"}
+    tls = {"tls": {"mode": "SIMPLE", "insecureSkipVerify": True}}
+    own = istio("DestinationRule", "shop/safe", host="safe", trafficPolicy=tls)
+    weft(m, "credential", "create", "ca", "-n", "shop", "--ca", "vault.pem")
+    site = route("shop/site", SHARED, "shop.test", rule("safe-v2", port=8444))
+    shared = gateway(SHARED, listener(allowedRoutes=FOR_ALL))
+    apply(m, shared, site, version, own if kind == "DestinationRule" else policy("safe"))
+    expect(m, "http://shop.test/", "503")
+    version["metadata"]["annotations"] = {"weft/destination-rules-of": "safe"}
+    apply(m, version)
+    expect(m, "http://shop.test/", "safe 200")
+    apply(m, access("shop/one", {"principals": [GATEWAY]}, **selecting(app="safe")))
+    expect_hidden(m, True)
+
+
 def test_a_gateway_stays_refused_in_any_order_of_arrival(m):
     def peers(mode):
         return {**document("PeerAuthentication", "shop/default", {"mtls": {"mode": mode}}), "apiVersion": SECURITY}

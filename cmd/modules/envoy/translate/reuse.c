@@ -95,17 +95,13 @@ static void add_traits(struct inputs *in, const struct cluster *c, const struct 
     map_done(&seen);
 }
 
-/* A cluster itself has the names that Envoy resolves. A BackendTLSPolicy asks for agents. */
+/* A cluster itself has the names that Envoy resolves. */
 static void add_workloads(struct inputs *in, const struct catalog *c)
 {
-    bool has_agents = false;
-
     for (size_t i = 0; i < c->workload_count; i++) {
         if (c->workloads[i]->dns_name.n > 0)
             inputs_unknown(in);
-        has_agents |= c->workloads[i]->is_mesh || c->workloads[i]->host_id.n > 0;
     }
-    inputs_number(in, has_agents);
 }
 
 /* Returns the digest of the traits, or 0 if they are unknown. The endpoint sets of the service's

@@ -5,6 +5,7 @@
 #include "cmd/modules/gateway_api/derive/parts.h"
 #include "cmd/modules/gateway_api/derive/references.h"
 #include "mesh/format/json.h"
+#include "mesh/kinds/borrowed_rules.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 
@@ -203,6 +204,17 @@ static void add_targets(struct backend_pass *p, struct str key, struct str host)
     }
 }
 
+/* A Service without a policy takes those of the service whose DestinationRules it takes. */
+static struct str target_of(struct backend_pass *p, const struct gwapi_backend *b, struct str host)
+{
+    const struct object *service = references_service(p->d, p->route->object, b);
+    const struct str lender = borrowed_rules_lender(service);
+
+    if (lender.n == 0 || multimap_get(&p->d->state->targets, host).count > 0)
+        return host;
+    return model_fqdn(&p->scratch, lender, service->meta.ns, p->d->domain);
+}
+
 static void add_backend(void *arg, const struct gwapi_backend *b)
 {
     struct backend_pass *p = arg;
@@ -210,11 +222,12 @@ static void add_backend(void *arg, const struct gwapi_backend *b)
     const struct str host =
         model_fqdn(a, verdict_backend_host(p->d, p->route->object, b, a), STR_NONE, p->d->domain);
     const struct multimap_list entries = multimap_get(&p->d->state->targeted_entries, host);
+    const struct str target = target_of(p, b, host);
 
-    if (entries.count + multimap_get(&p->d->state->targets, host).count == 0 ||
+    if (entries.count + multimap_get(&p->d->state->targets, target).count == 0 ||
         !verdict_permits(p->d, p->route->object, b) || !is_first(p, host))
         return;
-    add_targets(p, host, host);
+    add_targets(p, target, host);
     for (size_t i = 0; i < entries.count; i++) {
         const struct object *entry = ((const struct backend_target *)entries.items[i])->entry;
 

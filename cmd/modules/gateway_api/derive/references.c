@@ -47,9 +47,35 @@ static void add_credentials(struct derivation *d, const struct object *from,
         add(d, name_of(KIND_CREDENTIAL, from, list[i].ns, list[i].name));
 }
 
+struct route_backends {
+    struct derivation *d;
+    const struct object *route;
+};
+
+static void add_service(void *arg, const struct gwapi_backend *b)
+{
+    const struct route_backends *x = arg;
+
+    if (!gwapi_backend_is_hostname(b))
+        add(x->d, name_of(KIND_SERVICE, x->route, b->ns, b->name));
+}
+
+static void add_services(struct derivation *d)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&d->state->by_name, &i));) {
+        const struct object *o = ((const struct source *)e->value)->object;
+
+        if (kind_is_route(o->meta.kind->id))
+            verdict_each_backend(o, add_service, &(struct route_backends){d, o});
+    }
+}
+
 void references_collect(struct derivation *d, derive_find_fn *find_stored, const void *arg)
 {
     const struct map_entry *e;
+    bool has_tls_policy = false;
 
     for (size_t i = 0; (e = map_each(&d->state->by_name, &i));) {
         const struct object *o = ((const struct source *)e->value)->object;
@@ -60,6 +86,7 @@ void references_collect(struct derivation *d, derive_find_fn *find_stored, const
         if (kind_is_route(o->meta.kind->id)) {
             add_entries(d, o, route->parents, route->parents_count);
         } else if (o->meta.kind->id == KIND_BACKEND_TLS_POLICY) {
+            has_tls_policy = true;
             add_entries(d, o, policy->targets, policy->targets_count);
             add_credentials(d, o, policy->validation->authorities,
                             policy->validation->authorities_count);
@@ -67,6 +94,8 @@ void references_collect(struct derivation *d, derive_find_fn *find_stored, const
             add_credentials(d, o, gateway->tls.backend.certificate, 1);
         }
     }
+    if (has_tls_policy)
+        add_services(d);
     for (size_t i = 0; find_stored && (e = map_each(&d->state->references, &i));) {
         struct reference *r = e->value;
 
@@ -109,6 +138,14 @@ const struct object *references_credential(const struct derivation *d, const str
                                            const struct gwapi_ref *r)
 {
     return object_of(d, name_of(KIND_CREDENTIAL, from, r->ns, r->name));
+}
+
+const struct object *references_service(const struct derivation *d, const struct object *from,
+                                        const struct gwapi_backend *b)
+{
+    if (gwapi_backend_is_hostname(b))
+        return NULL;
+    return object_of(d, name_of(KIND_SERVICE, from, b->ns, b->name));
 }
 
 bool references_is_exported(const struct object *entry, struct str ns)

@@ -1,5 +1,5 @@
-/* The ServiceEntries and Credentials that documents of the Gateway API name. A derivation reads
- * only those, so a change of any other does not concern it. */
+/* The ServiceEntries, Services and Credentials that documents of the Gateway API name. A derivation
+ * reads only those, so a change of any other does not concern it. */
 #pragma once
 
 #include "cmd/modules/gateway_api/derive/verdicts.h"
@@ -11,6 +11,9 @@ const struct object *references_entry(const struct derivation *d, const struct o
 /* The same for a Credential. */
 const struct object *references_credential(const struct derivation *d, const struct object *from,
                                            const struct gwapi_ref *r);
+/* The same for the Service of a backend. Those are read only while there is a BackendTLSPolicy. */
+const struct object *references_service(const struct derivation *d, const struct object *from,
+                                        const struct gwapi_backend *b);
 
 /* The hosts of a Service or ServiceEntry that is a parent or target. Returns their number. */
 size_t references_hosts(const struct derivation *d, const struct object *from,
