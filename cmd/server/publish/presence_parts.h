@@ -12,7 +12,8 @@
 #include "store/store.h"
 
 /* A report is {"whole": BOOL, "hosts": [{"id", "address", "network", "ageMs", "left", "over",
- * "wasStopped"}]}. Changes are refused with ERR_MISSING if the writer has not received a full report. */
+ * "wasStopped"}]}.
+ * Changes are refused with ERR_MISSING if the writer has not received a full report. */
 #define REPORT_ROUTE     "presence.report"
 #define REPORT_EVERY_MS  2000  /* even if nothing has changed */
 #define REPORT_SILENT_MS 10000 /* a server that sends no report for this long is considered gone */
