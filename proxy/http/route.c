@@ -144,6 +144,7 @@ static enum match_result match_parts(const struct route_match *m, const struct h
     return MATCH_YES;
 }
 
+/* mesh/snapshot/route_index.c relies on the order of the conditions. */
 static enum match_result match_route(const struct route *route, struct matching *q)
 {
     const struct route_match *m = &route->match;
@@ -173,14 +174,24 @@ static bool ends_search(void *matching, size_t position)
     return r != MATCH_NO;
 }
 
+/* The position of the first route below `limit` that ends the search, among the candidates for this path; or `limit`. */
+static size_t search_path(const struct route_index *x, struct str path, size_t limit, struct matching *q)
+{
+    struct str value = STR_NONE;
+
+    if (x->group_count > 0 && get_whole(q, x->header, &value))
+        limit = text_index_find(route_index_find_group(x, value), path, limit, ends_search, q);
+    return text_index_find(x->paths, path, limit, ends_search, q);
+}
+
 enum match_result route_find(const struct vhost *v, const struct http_head *h,
                              const struct stream_info *s, const struct route **out)
 {
     struct matching q = {.h = h, .s = s, .path = http_path_only(h->path), .routes = v->routes, .result = MATCH_NO};
-    size_t first = text_index_find(v->index.paths, q.path, v->route_count, ends_search, &q);
+    size_t first = search_path(&v->index, q.path, v->route_count, &q);
 
     for (const struct variant *p = v->index.first_refusal < first ? other_paths(&q) : NULL; p; p = p->next)
-        first = text_index_find(v->index.paths, p->text, first, ends_search, &q);
+        first = search_path(&v->index, p->text, first, &q);
     if (q.result == MATCH_YES)
         *out = &v->routes[first];
     return q.result;

@@ -102,7 +102,7 @@ static struct vhost without_index(const struct vhost *v, struct arena *a)
 
     for (size_t i = 0; i < v->route_count; i++)
         text_index_add(&b, &(struct text_key){0}, i);
-    all.index = (struct route_index){text_index_build(&b, a), v->route_count};
+    all.index = (struct route_index){.paths = text_index_build(&b, a), .first_refusal = v->route_count};
     return all;
 }
 
@@ -141,6 +141,89 @@ TEST(the_index_finds_the_route_that_trying_all_in_order_finds)
         arena_done(&w.v.part.arena);
         arena_done(&w.a);
     }
+    CHECK(results[MATCH_NO] > 100 && results[MATCH_YES] > 100 && results[MATCH_FAILED] > 100);
+}
+
+static const char *const drawn_names[] = {"x-a", "x-b", "host"};
+static const char *const drawn_values[] = {"", "a", "A", "ab", "b", "a,b", "c"};
+
+static struct str draw_value(uint64_t *seed)
+{
+    return str_from(drawn_values[draw(seed, COUNT(drawn_values))]);
+}
+
+/* The regular expressions are not compiled, so they give MATCH_FAILED. */
+static void draw_header_route(uint64_t *seed, struct arena *a, struct route *r)
+{
+    static const enum match_kind other_kinds[] = {MATCH_ANY, MATCH_PRESENT, MATCH_PREFIX, MATCH_REGEX};
+    struct route_match *m = &r->match;
+    struct match_string *const parts[] = {&m->method, &m->scheme, &m->authority, &m->path};
+
+    if (draw(seed, 40) == 0)
+        parts[draw(seed, COUNT(parts))]->kind = MATCH_REGEX;
+    else if (draw(seed, 4) > 0)
+        m->path = (struct match_string){.kind = draw(seed, 2) ? MATCH_PREFIX : MATCH_EXACT, .text = draw_path(seed, a, false)};
+    if (draw(seed, 4) == 0) {
+        r->action = ROUTE_DIRECT_RESPONSE;
+        r->answer.status = 403;
+    }
+    m->header_count = draw(seed, 20) ? 1 + draw(seed, 3) : 0;
+    m->headers = ARENA_ARRAY(a, m->header_count + 1, struct header_match);
+    for (struct header_match *h = m->headers; h < m->headers + m->header_count; h++) {
+        h->name = str_from(drawn_names[draw(seed, COUNT(drawn_names))]);
+        h->value.kind = draw(seed, 6) ? MATCH_EXACT : other_kinds[draw(seed, COUNT(other_kinds))];
+        h->value.text = draw_value(seed);
+        h->negate = draw(seed, 10) == 0;
+        h->claim = draw(seed, 20) ? STR_NONE : STR("group");
+    }
+}
+
+static void draw_request(uint64_t *seed, struct world *w)
+{
+    http_head_init(&w->h, &w->a, true);
+    w->h.method = STR("GET");
+    w->h.path = draw_path(seed, &w->a, false);
+    w->h.authority = draw_value(seed);
+    for (size_t n = draw(seed, 4); n > 0; n--) {
+        const struct str name = str_from(drawn_names[draw(seed, 2)]);
+
+        http_add(&w->h, name, draw_value(seed));
+    }
+}
+
+TEST(the_index_by_a_header_finds_the_route_that_trying_all_in_order_finds)
+{
+    size_t results[MATCH_FAILED + 1] = {0}, with_groups = 0;
+
+    for (uint64_t round = 0; round < 500; round++) {
+        uint64_t seed = round;
+        struct vhost all;
+        struct world w;
+
+        world_init(&w, "GET", "/");
+        w.v.route_count = draw(&seed, 60);
+        w.v.routes = ARENA_ARRAY(&w.a, w.v.route_count, struct route);
+        for (size_t i = 0; i < w.v.route_count; i++)
+            draw_header_route(&seed, &w.a, &w.v.routes[i]);
+        route_index_build(&w.v);
+        with_groups += w.v.index.group_count > 0;
+        all = without_index(&w.v, &w.a);
+        for (size_t i = 0; i < 100; i++) {
+            struct stream stream = {0};
+            const struct stream_info s = {.arena = &w.a, .stream = &stream};
+            const struct route *got = NULL, *want = NULL;
+            enum match_result result;
+
+            draw_request(&seed, &w);
+            result = route_find(&all, &w.h, &s, &want);
+            if (route_find(&w.v, &w.h, &s, &got) != result || got != want)
+                fail_msg("seed %d: the index finds another route for request %d", (int)round, (int)i);
+            results[result]++;
+        }
+        arena_done(&w.v.part.arena);
+        arena_done(&w.a);
+    }
+    CHECK(with_groups > 100);
     CHECK(results[MATCH_NO] > 100 && results[MATCH_YES] > 100 && results[MATCH_FAILED] > 100);
 }
 
