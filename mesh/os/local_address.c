@@ -57,6 +57,16 @@ bool local_address_exists(const struct addr *a)
            find_source(a->family == 4 ? a : NULL, *a, &source) && addr_same_ip(&source, a);
 }
 
+bool local_address_recall(struct local_address_memo *m, const struct addr *a)
+{
+    if (m->found.family && addr_same_ip(&m->found, a))
+        return true;
+    if (!local_address_exists(a))
+        return false;
+    m->found = *a;
+    return true;
+}
+
 bool local_address_towards(const struct addr *to, struct addr *out)
 {
     return find_source(NULL, *to, out);

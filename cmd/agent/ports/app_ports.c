@@ -64,13 +64,14 @@ static bool was_translated(const struct app_ports *p, uint16_t port)
 }
 
 /* The cluster of a captured port whose application has that port at an address of this host. */
-static const struct cluster *find_application(const struct snapshot *s, const struct listener *l)
+static const struct cluster *find_application(const struct snapshot *s, const struct listener *l,
+                                              struct local_address_memo *memo)
 {
     const struct cluster *c =
         l->kind == LISTENER_INBOUND && !l->is_bound ? snapshot_cluster(s, l->cluster) : NULL;
 
     return c && c->local.port == l->at.port &&
-                   (addr_is_loopback(&c->local) || local_address_exists(&c->local))
+                   (addr_is_loopback(&c->local) || local_address_recall(memo, &c->local))
                ? c
                : NULL;
 }
@@ -82,11 +83,12 @@ bool app_ports_refresh(struct app_ports *p, const struct snapshot *s, const stru
     struct app_ports now = {.listeners = mem_array(s->listener_count + 1, sizeof(struct addr)),
                             .translated = mem_array(s->listener_count + 1, sizeof(uint16_t)),
                             .closed = mem_array(s->listener_count + 1, sizeof(uint16_t))};
+    struct local_address_memo memo = {0};
     uint8_t *listening = NULL;
     bool has_changed;
 
     for (size_t i = 0; i < s->listener_count; i++) {
-        const struct cluster *c = find_application(s, s->listeners[i]);
+        const struct cluster *c = find_application(s, s->listeners[i], &memo);
         uint16_t port = s->listeners[i]->at.port;
         bool has_socket;
 

@@ -23,26 +23,27 @@ static struct inbound_facts facts_of(const struct agent_state *a)
     return f;
 }
 
-static bool has_local_application(const struct local_service *s)
+static bool has_local_application(const struct local_service *s, struct local_address_memo *memo)
 {
-    return !s->is_gateway &&
-           (addr_is_loopback(&s->app) || addr_is_any(&s->app) || local_address_exists(&s->app));
+    return !s->is_gateway && (addr_is_loopback(&s->app) || addr_is_any(&s->app) ||
+                              local_address_recall(memo, &s->app));
 }
 
 uint16_t inbound_port_of(const struct local_service *s)
 {
     if (agent_captures_port(s))
         return s->port;
-    return has_local_application(s) ? s->app.port : 0;
+    return has_local_application(s, &(struct local_address_memo){0}) ? s->app.port : 0;
 }
 
 static struct inbound_service describe(const struct agent_state *a, const struct ssh_ports *ssh,
-                                       const struct local_service *s)
+                                       const struct local_service *s,
+                                       struct local_address_memo *memo)
 {
     return (struct inbound_service){.service = s,
                                     .coverage = coverage_of_port(a->coverage, s),
                                     .is_at_sshd = ssh_ports_conflict(ssh, s),
-                                    .has_local_application = has_local_application(s)};
+                                    .has_local_application = has_local_application(s, memo)};
 }
 
 enum capture_access inbound_access_of(const struct agent_state *a, const struct local_service *s)
@@ -68,9 +69,10 @@ struct capture_inbound *inbound_ports_list(const struct agent_state *a, const st
     struct capture_inbound *ports =
         mem_array(f.listener_count + 2 * n + backends.count + 1, sizeof(*ports));
     struct inbound_service *services = mem_array(n + 1, sizeof(*services));
+    struct local_address_memo memo = {0};
 
     for (size_t i = 0; i < n; i++)
-        services[i] = describe(a, ssh, &a->local.services[i]);
+        services[i] = describe(a, ssh, &a->local.services[i], &memo);
     *count = inbound_decide_ports(&f, services, n, ports);
     for (size_t i = 0; i < backends.count; i++) {
         if (!backends.items[i].has_other_use && !ssh_ports_has(ssh, backends.items[i].port))
@@ -209,6 +211,7 @@ void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports 
     const struct inbound_facts f = facts_of(a);
     struct capture_inbound *ports = NULL;
     struct listening listening = {0};
+    struct local_address_memo memo = {0};
     struct backend_ports backends;
     size_t count = 0;
 
@@ -217,7 +220,7 @@ void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports 
     if (a->capture)
         ports = inbound_ports_list(a, ssh, &count);
     for (size_t i = 0; i < a->local.service_count; i++) {
-        const struct inbound_service s = describe(a, ssh, &a->local.services[i]);
+        const struct inbound_service s = describe(a, ssh, &a->local.services[i], &memo);
 
         if (inbound_decide_exposed(&f, &s, ports, count))
             check_application(s.service, find_exposed(a, &listening, s.service->app.port), p);
