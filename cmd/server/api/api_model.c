@@ -345,16 +345,11 @@ bool api_select(struct api_call *c, struct arena *a, struct object_list *out)
 }
 
 /* A blank sorts before every character of a name, so these keys have the order of the documents. */
-static struct str *keys_of(const struct object_list *list, struct arena *a)
+static struct str key_of(const void *objects, size_t index, struct arena *a)
 {
-    struct str *keys = ARENA_ARRAY(a, list->count + 1, struct str);
+    const struct object_meta *m = &((const struct object_list *)objects)->items[index]->meta;
 
-    for (size_t i = 0; i < list->count; i++) {
-        const struct object_meta *m = &list->items[i]->meta;
-
-        keys[i] = arena_printf(a, "%s %.*s %.*s", m->kind->name, STR_ARG(m->ns), STR_ARG(m->name));
-    }
-    return keys;
+    return arena_printf(a, "%s %.*s %.*s", m->kind->name, STR_ARG(m->ns), STR_ARG(m->name));
 }
 
 /* All are of one revision: they are copied first. */
@@ -371,7 +366,7 @@ void api_list(struct api_call *c)
         return;
     l = api_slices_new(c);
     l->count = found.count;
-    first = api_page_cut(c, &page, keys_of(&found, &c->arena), &l->count);
+    first = api_page_cut_sorted(c, &page, key_of, &found, &l->count);
     l->items = copies = ARENA_ARRAY(&l->call.arena, l->count + 1, struct revision_object);
     for (size_t i = 0; i < l->count && first + i < found.count; i++) {
         const struct object_meta *m = &found.items[first + i]->meta;

@@ -57,21 +57,45 @@ void api_page_continue_before(struct api_call *c, struct api_page *p, int64_t nu
     api_page_continue(c, p, arena_printf(&c->arena, "%lld", (long long)number));
 }
 
-size_t api_page_cut(struct api_call *c, struct api_page *p, struct str *keys, size_t *count)
+static bool is_whole(const struct api_page *p)
 {
-    size_t first = 0;
+    return p->limit == SIZE_MAX && p->after.n == 0;
+}
 
-    if (p->limit == SIZE_MAX && p->after.n == 0)
+size_t api_page_cut_sorted(struct api_call *c, struct api_page *p, api_page_key_fn *key_of,
+                           const void *items, size_t *count)
+{
+    size_t first = 0, end = *count;
+
+    if (is_whole(p))
         return 0;
-    qsort(keys, *count, sizeof(*keys), str_compare);
-    while (first < *count && str_cmp(keys[first], p->after) <= 0)
-        first++;
+    while (first < end) {
+        const size_t middle = first + (end - first) / 2;
+
+        if (str_cmp(key_of(items, middle, &c->arena), p->after) <= 0)
+            first = middle + 1;
+        else
+            end = middle;
+    }
     *count -= first;
     if (*count > p->limit) {
         *count = p->limit;
-        api_page_continue(c, p, keys[first + *count - 1]);
+        api_page_continue(c, p, key_of(items, first + *count - 1, &c->arena));
     }
     return first;
+}
+
+static struct str key_at(const void *keys, size_t index, struct arena *a)
+{
+    (void)a;
+    return ((const struct str *)keys)[index];
+}
+
+size_t api_page_cut(struct api_call *c, struct api_page *p, struct str *keys, size_t *count)
+{
+    if (!is_whole(p))
+        qsort(keys, *count, sizeof(*keys), str_compare);
+    return api_page_cut_sorted(c, p, key_at, keys, count);
 }
 
 struct json_writer *api_page_begin(struct api_call *c, const struct api_page *p)

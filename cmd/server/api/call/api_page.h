@@ -28,5 +28,9 @@ void api_page_continue_before(struct api_call *c, struct api_page *p, int64_t nu
 /* Find the page among all keys, which are sorted unless the page is the whole list. Returns the
  * index of its first key, and changes *count to its length. */
 size_t api_page_cut(struct api_call *c, struct api_page *p, struct str *keys, size_t *count);
+/* The same for items that are in the order of their keys. Only a few keys are made. */
+typedef struct str api_page_key_fn(const void *items, size_t index, struct arena *a);
+size_t api_page_cut_sorted(struct api_call *c, struct api_page *p, api_page_key_fn *key_of,
+                           const void *items, size_t *count);
 /* Like api_begin_list. */
 struct json_writer *api_page_begin(struct api_call *c, const struct api_page *p);

@@ -140,3 +140,46 @@ TEST_WITH_MODULES(a_diff_says_whether_a_hidden_value_changes_whatever_else_does)
     CHECK(!text_has(server_get(&m, editor, "/v1/revisions/1").text, "secretChanged"));
     server_close(&m);
 }
+
+/* The kinds, namespaces and names in a list, over all its pages. */
+static struct str list_in_pages(struct server_world *m, const char *query)
+{
+    struct str found = STR(""), next = STR("");
+    struct arena *a = &m->w.arena;
+
+    do {
+        const struct response r = server_get(
+            m, SENDER_ROOT,
+            arena_printf(a, "/v1/all?%s%s%.*s", query, next.n ? "&continue=" : "", STR_ARG(next))
+                .p);
+
+        CHECK_INT(r.status, 200);
+        for (const struct node *n = node_first(r.body, "items"); n; n = n->next)
+            found = arena_printf(a, "%s%.*s %.*s/%.*s,", found.p, STR_ARG(node_text(n, "kind")),
+                                 STR_ARG(node_text(n, "metadata.namespace")),
+                                 STR_ARG(node_text(n, "metadata.name")));
+        next = node_text(r.body, "continue");
+    } while (next.n > 0);
+    return found;
+}
+
+TEST(pages_of_any_size_list_each_document_once_and_in_order)
+{
+    static const char *const kinds[] = {"RequestAuthentication", "AuthorizationPolicy"};
+    static const char *const names[] = {"b", "a-b", "a"};
+    struct server_world m;
+    struct str whole;
+
+    server_open(&m);
+    for (size_t i = 0; i < 18; i++)
+        server_apply(&m, arena_printf(&m.w.arena,
+                                      "apiVersion: security.istio.io/v1\nkind: %s\n"
+                                      "metadata: {namespace: %s, name: %s}\nspec: {}\n",
+                                      kinds[i / 9], names[i / 3 % 3], names[i % 3])
+                             .p);
+    whole = list_in_pages(&m, "");
+    CHECK(str_starts(whole, STR("AuthorizationPolicy a/a,AuthorizationPolicy a/a-b,")));
+    for (unsigned limit = 1; limit <= 19; limit++)
+        CHECK_STR(list_in_pages(&m, arena_printf(&m.w.arena, "limit=%u", limit).p), whole.p);
+    server_close(&m);
+}
