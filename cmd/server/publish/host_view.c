@@ -81,27 +81,25 @@ static struct local_service complete(struct host_view *v, const struct server_st
     return out;
 }
 
-static void fill_self(struct server_state *s, const struct registry_host *h, struct str network,
+static void fill_self(const struct server_state *s, const struct registry_host *h,
+                      struct str network, const struct registered *rows, size_t count,
                       struct host_view *v)
 {
-    struct registered *rows;
-    size_t count = publish_offered(s->publish, h->id, &v->arena, &rows);
-
     host_view_self(s, h, network, &v->arena, &v->self);
     v->self.services = ARENA_ARRAY(&v->arena, count, struct local_service);
     for (size_t i = 0; i < count; i++)
         v->self.services[v->self.service_count++] = complete(v, s, &rows[i]);
 }
 
-struct str host_view_calls_as(struct server_state *s, const struct registry_host *h,
-                              struct arena *a)
+struct str host_view_default_caller(const struct server_state *s, const struct registry_host *h,
+                                    const struct registered *rows, size_t count, struct arena *a)
 {
     const struct local_service *chosen;
     struct host_view v = {0};
     struct str identity;
 
     arena_init(&v.arena);
-    fill_self(s, h, STR_NONE, &v);
+    fill_self(s, h, STR_NONE, rows, count, &v);
     chosen = model_caller(v.self.services, v.self.service_count, v.self.ns).service;
     if (chosen && model_is_gateway(chosen))
         chosen = NULL;
@@ -110,19 +108,37 @@ struct str host_view_calls_as(struct server_state *s, const struct registry_host
     return identity;
 }
 
+struct str host_view_calls_as(struct server_state *s, const struct registry_host *h,
+                              struct arena *a)
+{
+    struct registered *rows;
+    struct arena scratch;
+    struct str identity;
+    size_t count;
+
+    arena_init(&scratch);
+    count = publish_offered(s->publish, h->id, &scratch, &rows);
+    identity = host_view_default_caller(s, h, rows, count, a);
+    arena_done(&scratch);
+    return identity;
+}
+
 int host_view_make_calling(struct server_state *s, const struct catalog *all,
                            const struct registry_host *h, struct str network,
                            const struct map *services, struct host_view *out, struct err *err)
 {
     struct viewer viewer = {.ns = registry_host_namespace(h), .subscriptions = services};
+    struct registered *rows;
     struct findings f;
+    size_t count;
 
     *out = (struct host_view){0};
     arena_init(&out->arena);
     resources_init(&out->resources);
     catalog_init(&out->catalog);
     findings_init(&f, &out->arena);
-    fill_self(s, h, network, out);
+    count = publish_offered(s->publish, h->id, &out->arena, &rows);
+    fill_self(s, h, network, rows, count, out);
     viewer.network = out->self.network;
     viewer.address = out->self.address;
     viewer.services = out->self.services;

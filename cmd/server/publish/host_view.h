@@ -10,6 +10,7 @@
 #include "mesh/catalog/sync.h"
 #include "mesh/snapshot/snapshot.h"
 
+struct registered;
 struct registry_host;
 
 struct host_view {
@@ -40,3 +41,6 @@ struct local_service host_view_service(const struct server_state *s,
 /* Return the identity of the host's programs that belong to no service. */
 struct str host_view_calls_as(struct server_state *s, const struct registry_host *h,
                               struct arena *a);
+/* The same, for a caller that has the host's rows of publish_offered() already. */
+struct str host_view_default_caller(const struct server_state *s, const struct registry_host *h,
+                                    const struct registered *rows, size_t count, struct arena *a);

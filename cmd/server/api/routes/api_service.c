@@ -48,6 +48,7 @@ struct description {
     struct access_mesh mesh;
     struct access_service of;
     struct map named; /* the labels of the documents that name the service or set its mode */
+    struct map names; /* of the same documents; most others differ in that already */
 };
 
 static bool is_destination(const struct description *d, const struct object *o,
@@ -131,6 +132,7 @@ static bool declares(const struct description *d, const struct object *o)
 static void add_named(struct description *d, const struct object *o)
 {
     map_put(&d->named, object_label(&d->call->arena, &o->meta), d);
+    map_put(&d->names, o->meta.name, d);
 }
 
 /* Is this the reference of a route to the service, or to a Gateway that it serves? */
@@ -164,7 +166,8 @@ static bool refers_to(const struct description *d, const struct object *o)
 
 static bool is_about(const struct description *d, const struct object *o)
 {
-    if (map_get(&d->named, object_label(&d->call->arena, &o->meta)))
+    if (map_get(&d->names, o->meta.name) &&
+        map_get(&d->named, object_label(&d->call->arena, &o->meta)))
         return true;
     if (o->meta.kind->id == KIND_KUBERNETES_GATEWAY)
         return is_reference(d, o, STR("Gateway"), STR_NONE, o->meta.name);
@@ -249,6 +252,20 @@ static void write_documents(const struct description *d, struct json_writer *w)
     json_end(w);
 }
 
+/* `r` is one of the mesh's rows, in which those of a host follow each other. */
+static struct str default_caller(const struct description *d, const struct registry_host *h,
+                                 const struct registered *r)
+{
+    const struct registered *all = d->mesh.registered, *first = r, *end = r + 1;
+
+    while (first > all && str_eq(first[-1].host_id, h->id))
+        first--;
+    while (end < all + d->mesh.registered_count && str_eq(end->host_id, h->id))
+        end++;
+    return host_view_default_caller(d->call->server, h, first, (size_t)(end - first),
+                                    &d->call->arena);
+}
+
 static void write_instance(struct description *d, const struct registered *r, struct json_writer *w)
 {
     static const char *const modes[] = {
@@ -262,8 +279,7 @@ static void write_instance(struct description *d, const struct registered *r, st
     json_object(w, NULL);
     json_str(w, "host", r->host);
     json_str(w, "identity", s.identity);
-    json_flag(w, "defaultCaller",
-              h && str_eq(host_view_calls_as(d->call->server, h, &d->call->arena), s.identity));
+    json_flag(w, "defaultCaller", h && str_eq(default_caller(d, h, r), s.identity));
     json_uint(w, "port", s.port);
     json_flag(w, "gateway", model_is_gateway(&s));
     if (!s.is_gateway)
@@ -327,6 +343,7 @@ void api_get_service(struct api_call *c)
     }
     write_description(&d, api_begin(c));
     map_done(&d.named);
+    map_done(&d.names);
     api_end(c, 200);
 }
 
