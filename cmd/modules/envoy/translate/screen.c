@@ -265,9 +265,11 @@ static void add_characters(struct buf *b, struct str text, bool folds, bool is_p
 static void add_string(struct buf *b, const char *before, struct str text, bool folds,
                        const char *after)
 {
-    buf_printf(b, "%s'", before);
+    buf_adds(b, before);
+    buf_addc(b, '\'');
     add_characters(b, text, folds, false);
-    buf_printf(b, "'%s", after);
+    buf_addc(b, '\'');
+    buf_adds(b, after);
 }
 
 void envoy_lua_string(struct buf *b, struct str text)
@@ -466,7 +468,10 @@ static void add_screen(struct translator *t, struct buf *code, const struct list
     add_believed(t, code, l);
     add_revoked(t, code, l);
     add_readings(t, code, l, t->readings.node);
-    buf_printf(code, "%s%s%s%s", paths_code, addresses_code, headers_code, main_code);
+    buf_adds(code, paths_code);
+    buf_adds(code, addresses_code);
+    buf_adds(code, headers_code);
+    buf_adds(code, main_code);
 }
 
 static const char spellings_code[] =
