@@ -209,11 +209,14 @@ TEST(the_index_by_a_header_finds_the_route_that_trying_all_in_order_finds)
         with_groups += w.v.index.group_count > 0;
         all = without_index(&w.v, &w.a);
         for (size_t i = 0; i < 100; i++) {
+            struct node *claims = node_new(&w.a, NODE_MAP);
+            const struct token_facts token = {.claims = claims};
             struct stream stream = {0};
-            const struct stream_info s = {.arena = &w.a, .stream = &stream};
+            const struct stream_info s = {.arena = &w.a, .stream = &stream, .token = &token};
             const struct route *got = NULL, *want = NULL;
             enum match_result result;
 
+            node_set(claims, STR("group"), node_string(&w.a, draw_value(&seed)));
             draw_request(&seed, &w);
             result = route_find(&all, &w.h, &s, &want);
             if (route_find(&w.v, &w.h, &s, &got) != result || got != want)
