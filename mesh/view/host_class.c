@@ -3,6 +3,7 @@
  */
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/declared_networks.h"
@@ -125,13 +126,16 @@ static void find_namespaces(struct view_builder *x)
 {
     const struct viewer *v = x->v;
     struct str *names = ARENA_ARRAY(&x->arena, v->service_count + 1, struct str);
+    size_t count = 1;
 
     names[0] = v->ns;
-    for (size_t i = 0; i < v->service_count; i++)
-        names[i + 1] = v->services[i].ns;
-    qsort(names, v->service_count + 1, sizeof(*names), str_compare);
+    for (size_t i = 0; i < v->service_count; i++) {
+        if (!str_eq(v->services[i].ns, names[count - 1])) /* most are in the same one */
+            NEXT_SLOT(names, count, v->service_count + 1) = v->services[i].ns;
+    }
+    qsort(names, count, sizeof(*names), str_compare);
     x->namespace_count = 0;
-    for (size_t i = 0; i <= v->service_count; i++) {
+    for (size_t i = 0; i < count; i++) {
         if (i == 0 || !str_eq(names[i], names[x->namespace_count - 1]))
             names[x->namespace_count++] = names[i];
     }
