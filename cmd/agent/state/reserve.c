@@ -100,8 +100,10 @@ static void keep_lines(struct reserve *r, struct str drop)
     bool is_read = sketch_difference_read(drop, &dropped);
 
     while (is_read && str_cut(&lines, '\n', &line)) {
-        if (!sketch_difference_take(&dropped, xxh64(line, 0)))
-            buf_printf(&r->arriving, "%.*s\n", STR_ARG(line));
+        if (sketch_difference_take(&dropped, xxh64(line, 0)))
+            continue;
+        buf_add(&r->arriving, line);
+        buf_addc(&r->arriving, '\n');
     }
     buf_done(&text);
 }
