@@ -193,7 +193,7 @@ export function editorView(kind, namespace, name) {
       header(edited ? `Edit ${edited.name}` : "Editor", edited ? `${edited.kind} in ${edited.namespace}` : "One or more documents in YAML, JSON or INI",
         text !== stored ? button("Discard", discard, "quiet") : discarded && button("Restore my text", restore, "quiet"),
         button("Preview", () => check(true), preview ? "" : "primary"),
-        h("button", { type: "button", "data-key": "apply", class: "button primary", disabled: !preview || !changesAnything(preview), onclick: () => preview && apply(preview) }, "Apply…")),
+        h("button", { type: "button", "data-key": "apply", class: "button primary", disabled: isPreviewing || !preview || !changesAnything(preview), onclick: () => preview && apply(preview) }, "Apply…")),
       conflict(),
       isEarlier && notice("info", `This began as the text of revision ${revision}.`, "Applying it also takes back all later changes of this document. The preview shows them."),
       h("div", { class: "columns", "data-key": "columns" },
