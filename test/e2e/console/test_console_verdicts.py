@@ -259,9 +259,8 @@ def test_a_viewer_of_one_namespace_gets_its_part_and_nothing_else(m, tab):
     foreign = m.revision()
     assert m["cart1"].http(f"{LEDGER}/x").status == 403
     with signed_in(m, "sam", "view", namespaces=["shop"]) as viewer:
-        assert (
-            viewer.text("nav").split() == "Traffic Map Services Mesh Hosts Problems Changes History Documents".split()
-        )
+        pages = re.findall("[A-Za-z]+", viewer.text("nav"))  # beside the number of problems that earlier tests left
+        assert pages == "Traffic Map Services Mesh Hosts Problems Changes History Documents".split()
         for address, text in {
             "#/map": "other namespaces",
             "#/services": "cart.shop",
