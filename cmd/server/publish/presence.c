@@ -105,7 +105,7 @@ bool presence_has_returned(const struct presences *p, struct str host_id)
 {
     const struct presence_member *m = map_get(&p->judge.members, host_id);
 
-    return m && m->claims && m->was_cut_off;
+    return m && m->claims && !m->is_outdated;
 }
 
 static const struct attendance *proxy_of(const struct presences *p, struct str host_id)

@@ -102,7 +102,7 @@ void presence_count(const struct presences *p, size_t counts[PRESENCE_GONE]); /*
 bool presence_is_expected(const struct presences *p, struct str host_id);
 /* The same, so recently that a running agent may not have tried again yet. */
 bool presence_is_reconnecting(const struct presences *p, struct str host_id);
-/* Is the host connected again after a session that, as far as is known, ended with its server? */
+/* Is the host connected, and not from a stop that the store has lost? */
 bool presence_has_returned(const struct presences *p, struct str host_id);
 /* Return the ID of the server that has the host's authoritative session, which is its oldest. Empty
  * if the host has no session, and on servers other than the writer. */

@@ -110,7 +110,7 @@ void claims_take(struct presences *p, const struct source *source, struct str ho
     if (!session->is_over)
         add_claim(m, source, session);
     if (m->is_unseen)
-        m->was_cut_off = m->before_ms == 0 && !session->was_stopped;
+        m->is_outdated = session->was_stopped && !m->has_left && m->before_ms == 0;
     m->is_unseen = false;
     m->before_ms = m->grace_ms = 0;
     m->since_ms = loop_now_ms(p->server->loop);

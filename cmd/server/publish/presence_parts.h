@@ -59,7 +59,7 @@ struct presence_member {
     bool has_left;
     enum departure how;
     bool is_unseen;    /* it has not connected since its server or the writer was lost */
-    bool was_cut_off;  /* by that loss, and it has connected since */
+    bool is_outdated;  /* it has come back from a stop that the store does not know of */
     int64_t unseen_ms; /* loop time of that loss */
     int64_t since_ms;  /* loop time at which the last session ended */
     int64_t before_ms; /* its absence from before this server became the writer */

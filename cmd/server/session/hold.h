@@ -11,8 +11,8 @@
  * A server cannot tell a reset to a snapshot from a restart. So after each start, a host that would
  * get other rules than it has waits until the other hosts have connected again, and so do tokens.
  * Without a witness, the hosts that had a session and do not return are then awaited too. A power
- * failure leaves no witness, so here it is also enough that most of them return. A host that has
- * announced its stop does not count, because the server has outlived its session. A machine that
+ * failure leaves no witness, so here it is also enough that most of them return. A host does not
+ * count if the store lacks its stop, because it has then missed the lost time too. A machine that
  * is resumed with its memory has no start, so tokens also wait for a probe (hold_probe.c).
  *
  * A confirmation makes no revision, so it counts as an agreement, which stamps attest too. A change

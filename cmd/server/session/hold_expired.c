@@ -2,8 +2,9 @@
  *
  * Agents forget a removal once the host's certificates have expired, so only the server keeps such
  * a host out. While hosts are awaited it cannot refuse them all, because each needs a certificate
- * to report. So it stores a row for each. That host is no witness, and its services get no
- * credentials, until the server knows that it has lost no revocation or an administrator agrees. */
+ * to report. So it stores a row for each. After a restore, or once a revocation is known to be
+ * missing, that host is no witness and its services get no credentials. A start alone is no such
+ * reason, because a mesh that was switched off for weeks would then stay down. */
 #include "cmd/server/session/session_parts.h"
 
 static struct str row_name(struct arena *a, struct str host_id)
@@ -31,11 +32,12 @@ int hold_note_expiry(const struct server_state *s, struct str host_id, struct er
 
 int hold_check_expiry(const struct server_state *s, struct str host_id, struct err *err)
 {
+    const bool is_restored = s->sessions->hold.awaits_hosts && !s->unverified_ms;
     struct arena a = {0};
     struct hold_row row;
     int rc;
 
-    if (!s->lost_revocation_ms && !s->sessions->hold.awaits_hosts)
+    if (!s->lost_revocation_ms && !is_restored)
         return 0;
     rc = hold_row_read(s->store, row_name(&a, host_id), &a, &row, err);
     if (rc == 0 && row.reason == HOLD_EXPIRED)

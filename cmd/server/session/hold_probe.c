@@ -8,7 +8,8 @@
  *   - when all sessions do, and no host is missing whose connection was reset within that time;
  *   - or after that time.
  *
- * In each case the running hosts have either lost nothing or have shown their stamps (hold.h). */
+ * In each case the running hosts have either lost nothing or have shown their stamps (hold.h).
+ * An agent on the same machine is resumed with the server, so it proves nothing. */
 #include <errno.h>
 #include <linux/tcp.h>
 
@@ -57,7 +58,7 @@ static bool is_answered(const struct server_state *s, int64_t now_ms)
         struct tcp_info info;
         uint64_t acked = 0;
 
-        if (x->ejected || !tcp_read_info(session_fd(x), &info))
+        if (x->ejected || x->is_local || !tcp_read_info(session_fd(x), &info))
             continue;
         if (!x->said_hello || !tcp_acked_bytes(session_fd(x), &acked)) {
             have_all = false;

@@ -120,12 +120,25 @@ static bool has_started_peer(const struct server_state *s)
     return false;
 }
 
+/* After a snapshot, a host that the store takes for stopped may be running. */
+static bool lacks_stopped_host(const struct hold *h)
+{
+    const struct server_state *s = h->server;
+    const struct registry_host *host;
+
+    for (size_t i = 0; !h->start.is_verified && (host = registry_host_each(s->registry, &i));) {
+        if (host->state == REGISTRY_ACTIVE && presence_has_stopped(s->presences, host->id))
+            return true;
+    }
+    return false;
+}
+
 /* Only the writer knows which hosts have connected. */
 static bool awaits_hosts(struct hold *h)
 {
     struct server_state *s = h->server;
     size_t first = 0, next = 0;
-    const bool lacks_host = next_missing(s, &next) != NULL;
+    const bool lacks_host = next_missing(s, &next) != NULL || lacks_stopped_host(h);
 
     if (store_is_shared(s->store)) {
         if (!registry_host_each(s->registry, &first) || has_started_peer(s))

@@ -263,6 +263,7 @@ struct session {
     bool is_held; /* it was welcomed during a hold */
     bool is_stamp_outdated;
     bool has_rules;   /* of its own, at the welcome */
+    bool is_local;    /* the agent runs on the server's machine */
     bool was_stopped; /* the agent has ended its last session by announcing its stop */
     bool wants_listings;
     bool has_hybrid_group;
