@@ -5,12 +5,11 @@
  * credentials counts, sessions therefore get a pong, which every agent ignores. The request goes on
  *
  *   - when a session acknowledges it that is older than the time in which agents connect again;
- *   - when all sessions do, and no host is missing whose connection was reset within that time;
+ *   - when all sessions do, and no host is missing whose connection broke within that time;
  *   - or after that time.
  *
  * In each case the running hosts have either lost nothing or have shown their stamps (hold.h).
  * An agent on the same machine is resumed with the server, so it proves nothing. */
-#include <errno.h>
 #include <linux/tcp.h>
 
 #include "cmd/server/session/session_parts.h"
@@ -26,6 +25,13 @@ static struct hold_probe *probe_of(const struct server_state *s)
     return &s->sessions->hold.probe;
 }
 
+static bool is_probed(const struct session *x)
+{
+    struct tcp_info info;
+
+    return !x->ejected && !x->is_local && tcp_read_info(session_fd(x), &info);
+}
+
 static struct session *oldest_session(const struct server_state *s)
 {
     struct session *x = s->sessions->first;
@@ -35,12 +41,12 @@ static struct session *oldest_session(const struct server_state *s)
     return x;
 }
 
-static bool lacks_reset_host(const struct server_state *s, int64_t now_ms)
+static bool lacks_broken_host(const struct server_state *s, int64_t now_ms)
 {
     const struct hold_probe *p = probe_of(s);
     const struct map_entry *e;
 
-    for (size_t i = 0; now_ms < p->reset_ms + HOLD_RETURN_MS && (e = map_each(&p->reset, &i));) {
+    for (size_t i = 0; now_ms < p->broken_ms + HOLD_RETURN_MS && (e = map_each(&p->broken, &i));) {
         if (!session_of(s, e->key))
             return true;
     }
@@ -55,10 +61,9 @@ static bool is_answered(const struct server_state *s, int64_t now_ms)
     bool have_all = true;
 
     for (struct session *x = oldest_session(s); x && pongs > 0; x = x->prev) {
-        struct tcp_info info;
         uint64_t acked = 0;
 
-        if (x->ejected || x->is_local || !tcp_read_info(session_fd(x), &info))
+        if (!is_probed(x))
             continue;
         if (!x->said_hello || !tcp_acked_bytes(session_fd(x), &acked)) {
             have_all = false;
@@ -74,7 +79,7 @@ static bool is_answered(const struct server_state *s, int64_t now_ms)
             have_all = have_all && acked > x->probe.acked;
         }
     }
-    return have_all && !lacks_reset_host(s, now_ms);
+    return have_all && !lacks_broken_host(s, now_ms);
 }
 
 static void run(struct task *t, unsigned notes)
@@ -112,22 +117,22 @@ bool hold_probe_passes(struct server_state *s, struct hold_wait *w)
     return false;
 }
 
-/* With several servers, the host may have gone to another. */
+/* A connection breaks by a reset or by silence. With several servers, the host may have gone to
+ * another. */
 void hold_probe_note_close(const struct session *x)
 {
     struct hold_probe *p = probe_of(x->server);
     const int64_t now_ms = loop_now_ms(x->server->loop);
-    const int error = x->io.error ? x->io.error : x->io.write_error;
+    const bool is_broken = x->io.error || x->io.write_error || x->silence.at_ms == 0;
 
-    if ((error != ECONNRESET && error != EPIPE) || x->is_leaving || x->ejected ||
-        store_is_shared(x->server->store)) {
-        (void)map_del(&p->reset, str_from(x->host_id)); /* it has been back */
+    if (!is_broken || x->is_leaving || !is_probed(x) || store_is_shared(x->server->store)) {
+        (void)map_del(&p->broken, str_from(x->host_id)); /* it has been back */
         return;
     }
-    if (now_ms >= p->reset_ms + HOLD_RETURN_MS || p->reset.count >= LIMIT_HOSTS)
-        map_done(&p->reset);
-    p->reset_ms = now_ms;
-    map_put(&p->reset, str_from(x->host_id), p);
+    if (now_ms >= p->broken_ms + HOLD_RETURN_MS || p->broken.count >= LIMIT_HOSTS)
+        map_done(&p->broken);
+    p->broken_ms = now_ms;
+    map_put(&p->broken, str_from(x->host_id), p);
 }
 
 void hold_probe_init(struct hold *h)
@@ -143,5 +148,5 @@ void hold_probe_done(struct hold_probe *p)
         list_remove(p->waiting.next);
     timer_stop(&p->timer);
     task_forget(&p->task);
-    map_done(&p->reset);
+    map_done(&p->broken);
 }

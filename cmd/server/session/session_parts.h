@@ -143,9 +143,9 @@ struct hold_probe {
     struct list_node waiting; /* of struct hold_wait */
     uint64_t number;          /* counts the probes */
     int64_t poll_ms, end_ms;
-    int64_t valid_ms; /* until then the last result holds */
-    struct map reset; /* ids of the hosts whose connections were reset */
-    int64_t reset_ms; /* the last time of that */
+    int64_t valid_ms;  /* until then the last result holds */
+    struct map broken; /* ids of the hosts whose connections broke */
+    int64_t broken_ms; /* the last time of that */
 };
 
 /* hold.c */
