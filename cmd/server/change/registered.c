@@ -34,6 +34,7 @@ static bool has_member(void *arg, struct str id)
     return h && h->state != REGISTRY_EJECTED;
 }
 
+/* The catalog gives a port without a name the same default. */
 static struct service_port *ports_of(const struct registry_port *from, size_t count,
                                      struct arena *a)
 {
@@ -43,6 +44,7 @@ static struct service_port *ports_of(const struct registry_port *from, size_t co
         to[i] = (struct service_port){.number = from[i].service_port ? from[i].service_port
                                                                      : from[i].port,
                                       .target_port = from[i].port,
+                                      .name = from[i].name.n ? from[i].name : STR("default"),
                                       .protocol = from[i].protocol};
     return to;
 }

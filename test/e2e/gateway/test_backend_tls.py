@@ -259,6 +259,31 @@ def test_tls_to_a_service_of_the_same_host_passes_its_policies(m):
     m.wait_service(m["shop"], url, good=lambda a: a.status != 200)
 
 
+def test_a_policy_names_a_port_of_a_registered_service(m):
+    weft(m, "credential", "create", "ca", "-n", "shop", "--ca", "vault.pem")
+    site = route("shop/site", SHARED, "shop.test", rule("safe", port=8444))
+    apply(m, gateway(SHARED, listener(allowedRoutes=FOR_ALL)), site, policy("safe", sectionName="tcp"))
+    expect(m, "http://shop.test/", "safe 200")
+    assert "no port of this name" in apply(m, policy("safe", sectionName="tcp-8444"), code=4)
+
+
+def test_a_policy_takes_each_name_that_a_port_is_listed_with():
+    with Mesh() as m:
+        m.server()
+        host = m.host("shop").service("web", 8080, namespace="shop")
+        for port in 8082, 8081:
+            host.service("web", port, file=f"web{port}", protocol="http", namespace="shop", instance=f"p{port}")
+        host.join(services="shop/web").settle()
+
+        def names():
+            services = json.loads(m.control.weft("get", "services", "-n", "shop", "-o", "json").stdout)["items"]
+            return {port["name"] for service in services for port in service["ports"]}
+
+        wait_until("all ports are listed", lambda: len(names()) == 3)
+        for name in names():
+            apply(m, policy("web", sectionName=name))
+
+
 def test_the_gateways_of_a_host_need_the_same_client_certificate():
     def showing(name, port, credential):
         one = gateway(f"infra/{name}", listener(port))

@@ -11,13 +11,28 @@ static void warn_of_flaw(const struct check *c, const struct backend_tls_verdict
         ->hint = v->flaw.remedy;
 }
 
-static void check_port(const struct check *c, const struct gwapi_parent *t,
+/* Of the ports that share a name, the catalog calls all but one NAME-NUMBER. */
+static bool is_port_named(struct world *w, const struct known_service *s,
+                          const struct service_port *p, struct str name)
+{
+    size_t namesakes = 0;
+
+    if (str_eq(p->name, name))
+        return true;
+    if (!str_eq(name, arena_printf(&w->scratch, "%.*s-%u", STR_ARG(p->name), p->number)))
+        return false;
+    for (size_t i = 0; i < s->port_count; i++)
+        namesakes += str_eq(s->ports[i].name, p->name);
+    return namesakes > 1;
+}
+
+static void check_port(struct world *w, const struct check *c, const struct gwapi_parent *t,
                        const struct known_service *s)
 {
     bool has_port = t->section_name.n == 0 || s->port_count == 0;
 
     for (size_t i = 0; i < s->port_count; i++)
-        has_port = has_port || str_eq(s->ports[i].name, t->section_name);
+        has_port = has_port || is_port_named(w, s, &s->ports[i], t->section_name);
     if (!has_port)
         UNSAFE(c, FIND_DESTINATION_PORT, check_member(t->node, "sectionName"),
                "%.*s has no port of this name", STR_ARG(s->fqdn))
@@ -53,7 +68,7 @@ static void check_service(struct world *w, const struct check *c, const struct o
     if (count == 0)
         return;
     s = services_find(w, hosts[0], c->m->ns);
-    check_port(c, t, &s);
+    check_port(w, c, t, &s);
     check_strict(w, c, t, hosts[0]);
 }
 
