@@ -469,13 +469,14 @@ static void note_sni(struct conn *c, struct str sni)
 
 /* Is this the mesh's mutual TLS, or TLS for the application? Proxyless gRPC clients offer none of
  * the mesh's ALPN protocols. If the mesh has such clients, a port declared as HTTP/2 is assumed to
- * have no TLS of its own. */
+ * have no TLS of its own, unless the calling agent says so. */
 static bool is_mesh_hello(const struct conn *c, const struct sniff_result *r)
 {
     const struct listener *l = c->client.info.listener;
 
     return l->mtls == MTLS_STRICT || sniff_is_mesh(r) ||
-           (l->is_http2 && c->snap->root->takes_direct_grpc && sniff_has_alpn(r, STR("h2")));
+           (l->is_http2 && c->snap->root->takes_direct_grpc && sniff_has_alpn(r, STR("h2")) &&
+            !sniff_has_alpn(r, STR(ALPN_FOR_APPLICATION)));
 }
 
 static enum conn_state answer_mesh_hello(struct conn *c, const struct sniff_result *r)

@@ -29,6 +29,11 @@ struct alpn {
 /* Of a probe. The server sends the time of the service's promotion (refusals.h) in decimal digits,
  * and closes. */
 #define ALPN_PROMOTION "weft-promotion"
+/* An agent offers it beside "h2" if its TLS is for the application behind another agent, which
+ * would otherwise take it for a proxyless gRPC client. It is never agreed on. */
+#define ALPN_FOR_APPLICATION "weft-for-application"
+/* The protocol by which worker_web_context is asked for that offer. No originated TLS has it. */
+#define ALPN_HTTP2_BEHIND_AGENT UPSTREAM_EITHER
 
 struct alpn alpn_find(struct str name); /* unknown or empty: ALPN_ANY */
 

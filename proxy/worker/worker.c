@@ -30,7 +30,8 @@ static const struct client_alpn {
     [UPSTREAM_TCP]   = {alpn_client_tcp, alpn_client_tcp_mux, NULL},
     [UPSTREAM_HTTP1] = {alpn_client_http1, alpn_client_http1_mux, (const char *const[]){"http/1.1", NULL}},
     [UPSTREAM_HTTP2] = {alpn_client_http2, NULL, (const char *const[]){"h2", NULL}},
-    [UPSTREAM_EITHER] = {alpn_client_either, alpn_client_either_mux, NULL},
+    [UPSTREAM_EITHER] = {alpn_client_either, alpn_client_either_mux,
+                         (const char *const[]){"h2", ALPN_FOR_APPLICATION, NULL}}, /* ALPN_HTTP2_BEHIND_AGENT */
 };
 
 static void dispatch(struct worker *w, enum worker_event event)

@@ -4,6 +4,7 @@
 #include "pki/creds.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/tls.h"
+#include "proxy/worker/alpn.h"
 
 /* An application that speaks HTTPS gets requests over TLS, and connections as they come. */
 static bool originates_tls(const struct upstream_target *t)
@@ -184,12 +185,20 @@ bool transport_find(struct upstream_wait *wait, struct transport *transport)
     return true;
 }
 
+/* Servers outside of the mesh are offered only the standard protocols. */
+static unsigned web_offer(const struct upstream_target *t)
+{
+    const bool meets_agent = t->endpoint && t->endpoint->is_mesh;
+
+    return t->protocol == UPSTREAM_HTTP2 && meets_agent ? ALPN_HTTP2_BEHIND_AGENT : t->protocol;
+}
+
 struct tls *transport_new_tls(struct worker *w, const struct upstream_target *t,
                               const struct transport *transport, enum client_offer offer)
 {
     const struct origination *o = t->cluster->origination;
     struct tls_context *context =
-        originates_tls(t) ? worker_web_context(w, transport->id, t->protocol, o->skip_verify)
+        originates_tls(t) ? worker_web_context(w, transport->id, web_offer(t), o->skip_verify)
                           : worker_client_context(w, transport->id, transport_offer(t), offer,
                                                   transport->asks_refusal);
     struct err err;

@@ -2,6 +2,7 @@
 
 import json
 
+import nginx
 import pytest
 from conftest import APP
 from fixtures.gateway_routes import document, gateway, listener, reference, route, rule
@@ -282,6 +283,30 @@ def test_a_policy_takes_each_name_that_a_port_is_listed_with():
         wait_until("all ports are listed", lambda: len(names()) == 3)
         for name in names():
             apply(m, policy("web", sectionName=name))
+
+
+def test_tls_to_a_port_of_http2_ends_at_the_application():
+    ports = {"grpc": 8440, "http2": 8441}
+    with Mesh() as m:
+        m.server()
+        near, far = m.host("near"), m.host("far")
+        self_signed(near, "own", "own")
+        files = f"ssl_certificate {near.dir}/own.pem; ssl_certificate_key {near.dir}/own.key;"
+        listens = "".join(f"listen {port} ssl http2;" for port in ports.values())
+        nginx.start(near, 8441, f'server {{ {listens} {files} return 200 "$scheme $server_protocol"; }}')
+        for name, port in ports.items():
+            near.service(name, port, protocol=name)
+        near.join().settle()
+        far.join().settle()
+        tls = {"tls": {"mode": "SIMPLE", "insecureSkipVerify": True}}
+        apply(m, *(istio("DestinationRule", f"default/{name}", host=name, trafficPolicy=tls) for name in ports))
+        for caller in near, far:
+            for name, port in ports.items():
+                m.wait_service(caller, f"http://{name}:{port}/", good=lambda a: a.body == "https HTTP/2.0")
+        strict = document("PeerAuthentication", "default/all", {"mtls": {"mode": "STRICT"}})
+        apply(m, {**strict, "apiVersion": SECURITY})
+        for caller in near, far:
+            m.wait_service(caller, "http://grpc:8440/", good=lambda a: a.status == 503)
 
 
 def test_the_gateways_of_a_host_need_the_same_client_certificate():
