@@ -762,12 +762,12 @@ static struct addr who_is_shown(const struct worker *w, const struct upstream_ta
 
 /* A call to this host's own address has no endpoint while the server does not list the service.
  * The agent's sockets pass the guard, so a direct connection would bypass the policies. */
-static bool is_for_inbound(const struct upstream_target *t)
+static bool is_for_inbound(const struct worker *w, const struct upstream_target *t)
 {
     const struct cluster *c = t->cluster;
 
     if (t->endpoint)
-        return t->endpoint->is_local;
+        return t->endpoint->is_local || transport_names_own_port(w, t);
     return c->balance == BALANCE_DIALLED && c->endpoints &&
            (endpoint_set_is_own(c->endpoints, &t->addr) || local_address_exists(&t->addr));
 }
@@ -809,7 +809,7 @@ static void dial(struct upstream *u, const struct upstream_target *t)
             (void)io_connect_socket(&u->io, &u->task, 0, path); /* asked for in on_connect */
         else if (t->cluster->kind == CLUSTER_LOCAL)
             dial_application(u, t);
-        else if (is_for_inbound(t))
+        else if (is_for_inbound(u->worker, t))
             dial_inside(u, t);
         else
             dial_remote(u, t);

@@ -107,6 +107,7 @@ enum upstream_protocol transport_offer(const struct upstream_target *t); /* to t
 bool transport_wants_tls(const struct upstream_target *t);
 bool transport_has_header(const struct upstream_target *t); /* of the PROXY protocol */
 bool transport_is_local(const struct upstream_target *t); /* on this very host: an in-memory pair */
+bool transport_names_own_port(const struct worker *w, const struct upstream_target *t);
 /* NULL: TLS cannot be set up. */
 struct tls *transport_new_tls(struct worker *w, const struct upstream_target *t,
                               const struct transport *transport, enum client_offer offer);

@@ -1,6 +1,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/local_address.h"
 #include "pki/creds.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/tls.h"
@@ -41,6 +42,15 @@ bool transport_is_local(const struct upstream_target *t)
 {
     return t->endpoint && t->endpoint->is_local && t->cluster->tls != CLUSTER_TLS_ORIGINATE &&
            t->cluster->tls != CLUSTER_TLS_PASSED && !transport_has_header(t);
+}
+
+/* An entry may name the port of a service by an address of this host. Loopback is open to the
+ * host's programs anyway, and at a bound port the agent itself accepts the connection. */
+bool transport_names_own_port(const struct worker *w, const struct upstream_target *t)
+{
+    const struct listener *l = t->endpoint ? snapshot_inbound(w->snap->root, t->addr.port) : NULL;
+
+    return l && !l->is_bound && !addr_is_loopback(&t->addr) && local_address_exists(&t->addr);
 }
 
 /* Append without printf, since this runs for many requests. `at` is NULL after an overflow. */
@@ -186,11 +196,12 @@ bool transport_find(struct upstream_wait *wait, struct transport *transport)
 }
 
 /* Servers outside of the mesh are offered only the standard protocols. */
-static unsigned web_offer(const struct upstream_target *t)
+static unsigned web_offer(const struct worker *w, const struct upstream_target *t)
 {
-    const bool meets_agent = t->endpoint && t->endpoint->is_mesh;
-
-    return t->protocol == UPSTREAM_HTTP2 && meets_agent ? ALPN_HTTP2_BEHIND_AGENT : t->protocol;
+    if (t->protocol == UPSTREAM_HTTP2 && t->endpoint &&
+        (t->endpoint->is_mesh || transport_names_own_port(w, t)))
+        return ALPN_HTTP2_BEHIND_AGENT;
+    return t->protocol;
 }
 
 struct tls *transport_new_tls(struct worker *w, const struct upstream_target *t,
@@ -198,7 +209,7 @@ struct tls *transport_new_tls(struct worker *w, const struct upstream_target *t,
 {
     const struct origination *o = t->cluster->origination;
     struct tls_context *context =
-        originates_tls(t) ? worker_web_context(w, transport->id, web_offer(t), o->skip_verify)
+        originates_tls(t) ? worker_web_context(w, transport->id, web_offer(w, t), o->skip_verify)
                           : worker_client_context(w, transport->id, transport_offer(t), offer,
                                                   transport->asks_refusal);
     struct err err;

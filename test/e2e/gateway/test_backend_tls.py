@@ -309,6 +309,19 @@ def test_tls_to_a_port_of_http2_ends_at_the_application():
             m.wait_service(caller, "http://grpc:8440/", good=lambda a: a.status == 503)
 
 
+@pytest.mark.parametrize("port", [8080, 8444])
+def test_an_entry_with_the_address_of_the_calling_host_passes_its_policies(m, port):
+    url = "http://old.test/"
+    ports = [{"number": 80, "name": "http", "protocol": "HTTP", "targetPort": port}]
+    spec = {"hosts": ["old.test"], "ports": ports, "resolution": "STATIC", "endpoints": [{"address": m["shop"].ip4}]}
+    tls = {"mode": "SIMPLE", "insecureSkipVerify": True} if port == 8444 else {"mode": "DISABLE"}
+    setting = istio("DestinationRule", "shop/old", host="old.test", trafficPolicy={"tls": tls})
+    apply(m, istio("ServiceEntry", "shop/old", **spec), setting)
+    m.wait_service(m["shop"], url)
+    apply(m, access("shop/one", {"namespaces": ["other"]}, "ALLOW"))
+    m.wait_service(m["shop"], url, good=lambda a: a.status in (403, 503))
+
+
 def test_the_gateways_of_a_host_need_the_same_client_certificate():
     def showing(name, port, credential):
         one = gateway(f"infra/{name}", listener(port))
