@@ -343,12 +343,12 @@ static void fill_cluster(struct compiler *b, struct cluster *c, const struct mem
 
 /* The cluster gets TLS without authorities, which accepts no server (mesh/snapshot/closed_cluster.h). The code of the finding makes it a
  * problem of the host. */
-static void close_cluster(struct compiler *b, struct cluster *c, struct str why)
+static void close_cluster(struct compiler *b, struct cluster *c, uint16_t port, struct str why)
 {
     c->tls = CLUSTER_TLS_ORIGINATE;
     c->origination = ARENA_NEW(&c->part.arena, struct origination);
-    findings_add(b->f, FIND_NOT_PERMITTED, SEVERITY_WARNING, "calls of this host to %.*s fail: %.*s", STR_ARG(c->service_fqdn),
-                 STR_ARG(why));
+    findings_add(b->f, FIND_NOT_PERMITTED, SEVERITY_WARNING, "calls of this host to port %u of %.*s are refused: %.*s", port,
+                 STR_ARG(c->service_fqdn), STR_ARG(why));
 }
 
 /* Return why the calls must fail, with the remedy, if they would hide an identity from a policy that refuses it. */
@@ -391,7 +391,7 @@ static void service_cluster(struct compiler *b, const struct member *m,
         c->part.inputs = inputs;
         fill_cluster(b, c, m, port, subset, &blocks);
         if (obstacle.n > 0)
-            close_cluster(b, c, obstacle);
+            close_cluster(b, c, port->number, obstacle);
     }
     snapshot_add_cluster(b->out, c);
 }

@@ -2,6 +2,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/os/local_address.h"
+#include "mesh/snapshot/closed_cluster.h"
 #include "pki/creds.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/tls.h"
@@ -165,6 +166,16 @@ static void out_of_mesh(const struct upstream_target *t, struct transport *trans
                                                             : STR(NO_NAME);
 }
 
+static struct str why_without_identity(const struct upstream_target *t)
+{
+    if (!originates_tls(t))
+        return STR("there is no certificate for the caller's identity yet");
+    if (cluster_is_closed(t->cluster))
+        return STR("calls to this port are refused as unsafe, or for lack of a Credential; see "
+                   "weft status");
+    return STR("the rule's Credential or TLS files cannot be used; see weft status");
+}
+
 bool transport_find(struct upstream_wait *wait, struct transport *transport)
 {
     const struct upstream_target *t = &wait->target;
@@ -180,10 +191,7 @@ bool transport_find(struct upstream_wait *wait, struct transport *transport)
     if (transport->is_tls && !transport->id && t->endpoint && t->endpoint->takes_plaintext)
         transport->is_tls = false;
     if (transport->is_tls && !transport->id) {
-        upstream_answer(
-            wait, NULL, OUTCOME_UPSTREAM_TLS,
-            is_web ? STR("the rule's Credential or TLS files cannot be used; see weft status")
-                   : STR("there is no certificate for the caller's identity yet"));
+        upstream_answer(wait, NULL, OUTCOME_UPSTREAM_TLS, why_without_identity(t));
         return false;
     }
     transport->key = key_of(wait->worker, t, transport);

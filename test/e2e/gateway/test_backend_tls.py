@@ -322,6 +322,20 @@ def test_an_entry_with_the_address_of_the_calling_host_passes_its_policies(m, po
     m.wait_service(m["shop"], url, good=lambda a: a.status in (403, 503))
 
 
+def test_the_problem_of_a_refused_caller_names_the_port_that_is_closed(m):
+    plain = istio("DestinationRule", "shop/web", host="web", trafficPolicy={"tls": {"mode": "DISABLE"}})
+    apply(m, plain, access("shop/one", {"namespaces": ["bank"]}, **selecting(app="web")))
+    m.wait_service(m["edge"], "http://web.shop:8080/", good=lambda a: a.status == 503)
+    said = "calls of this host to port 8080 of web.shop.svc.cluster.local are refused"
+    wait_until("the problem names the port", lambda: said in problems(m, "edge"))
+
+    def has_reason():
+        m["edge"].http("http://web.shop:8080/")
+        return "refused as unsafe" in weft(m, "failures", "-A", "--service", "web.shop")
+
+    wait_until("the failure has its reason", has_reason)
+
+
 def test_the_gateways_of_a_host_need_the_same_client_certificate():
     def showing(name, port, credential):
         one = gateway(f"infra/{name}", listener(port))
