@@ -46,10 +46,12 @@ bool transport_is_local(const struct upstream_target *t)
 }
 
 /* An entry may name the port of a service by an address of this host. Loopback is open to the
- * host's programs anyway, and at a bound port the agent itself accepts the connection. */
+ * host's programs anyway, and at a bound port the agent itself accepts the connection. No
+ * application accepts the mesh's TLS, so the usual call costs no question to the kernel. */
 bool transport_names_own_port(const struct worker *w, const struct upstream_target *t)
 {
-    const struct listener *l = t->endpoint ? snapshot_inbound(w->snap->root, t->addr.port) : NULL;
+    const bool may_bypass = t->endpoint && !cluster_uses_mesh_tls(t->cluster, t->endpoint);
+    const struct listener *l = may_bypass ? snapshot_inbound(w->snap->root, t->addr.port) : NULL;
 
     return l && !l->is_bound && !addr_is_loopback(&t->addr) && local_address_exists(&t->addr);
 }
