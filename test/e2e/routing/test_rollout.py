@@ -32,6 +32,22 @@ metadata: {name: web-v0, annotations: {weft/created-by: rollout}}
 spec: {selector: {app: web, version: v0}, ports: [{name: http, port: 8080}]}
 """
 STICKY = HTTP_ROUTE.split("---")[1]
+FOREIGN_ROUTE = """
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: site, namespace: infra}
+spec:
+  parentRefs: [{name: shared}]
+  rules: [{backendRefs: [{name: web, namespace: default, port: 8080}]}]
+"""
+GRANT = """
+apiVersion: gateway.networking.k8s.io/v1beta1
+kind: ReferenceGrant
+metadata: {name: web}
+spec:
+  from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: infra}]
+  to: [%s]
+"""
 TWO_RULES = """
 apiVersion: networking.istio.io/v1
 kind: VirtualService
@@ -62,6 +78,8 @@ def mesh():
 def m(mesh):
     yield mesh
     mesh.delete("httproute", "web")
+    mesh.delete("httproute", "site", "infra", sync=False)
+    mesh.delete("referencegrant", "web", sync=False)
     mesh.clear()
     for name in ("web-v1", "web-v2"):
         mesh.delete("svc", name)
@@ -72,6 +90,18 @@ def rollout(m, *flags, url=WEB):
     done = m.control.weft("rollout", "web", *flags, seconds=180)
     load.stop()
     return done
+
+
+def assert_refused(m, text, *flags):
+    before = m.revision()
+    done = m.control.weft("rollout", "web", *flags)
+    assert done.returncode == 4 and text in done.stderr, done.stdout + done.stderr
+    assert m.revision() == before
+
+
+def hold(m, version):
+    done = m.control.weft("rollout", "web", "--hold", version)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def serving(m):
@@ -194,6 +224,22 @@ def test_a_rule_that_is_created_after_a_rollout_gives_the_versions_its_tls(m):
     assert m["shop"].http(WEB).status == 200
     m.apply(STICKY.replace("loadBalancer", "tls: {mode: SIMPLE, insecureSkipVerify: true}, loadBalancer"))
     assert m["shop"].http(WEB).status == 503  # the application has no TLS
+
+
+def test_a_route_of_another_namespace_is_not_moved_beyond_its_grant(m):
+    def grant(*names):
+        m.apply(GRANT % ", ".join(f"{{group: '', kind: Service, name: {name}}}" for name in names))
+
+    grant("web")
+    m.apply(FOREIGN_ROUTE)
+    assert_refused(m, "ReferenceGrant", "--hold", "v1")
+    assert_refused(m, "ReferenceGrant", *SHORT)
+    grant("web", "web-v1")
+    assert_refused(m, "Service web-v2", *SHORT)
+    hold(m, "v1")
+    assert_refused(m, "Service web-v2", *SHORT)
+    m.apply(GRANT % "{group: '', kind: Service}")
+    hold(m, "v2")
 
 
 def test_a_reader_of_its_own_namespaces_gets_only_the_counts_of_its_services(m):

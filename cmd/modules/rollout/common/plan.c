@@ -80,6 +80,30 @@ static void list_rule(struct plan *p, const struct rule *r)
     node_append(p->rules, item);
 }
 
+/* Does the destination lead to the service, and get calls? */
+static bool is_used(const struct plan *p, const struct rule *r, const struct node *destination,
+                    struct str *version)
+{
+    return versions_find(&p->versions, r->route, destination, version) &&
+           weights_get(r->form, destination) > 0;
+}
+
+/* `before` has the destinations of the rule as it was read. */
+static void check_moves(struct plan *p, const struct rule *r, const struct node *before)
+{
+    struct str version;
+
+    for (const struct node *to = r->list->first; to; to = to->next) {
+        if (!is_used(p, r, to, &version) || version.n == 0 ||
+            !(str_eq(version, p->from) || str_eq(version, p->to)))
+            continue;
+        for (const struct node *n = before->first; n && p->refusal.n == 0; n = n->next) {
+            if (is_used(p, r, n, &version))
+                p->refusal = versions_why_not_moved(&p->versions, r->route, n, to);
+        }
+    }
+}
+
 /* Returns the `rules` of its annotation. */
 static struct node *edit_route(struct plan *p, struct node *route, edit_fn *edit)
 {
@@ -89,13 +113,16 @@ static struct node *edit_route(struct plan *p, struct node *route, edit_fn *edit
 
     for (struct node *n = f ? node_first(route, f->rules) : NULL; n; n = n->next, index++) {
         const struct rule r = {f, route, n, node_path(n, f->destinations), index};
-        const struct node *first;
+        const struct node *before, *first;
 
         if (!is_chosen(p, &r))
             continue;
+        before = node_copy(p->versions.arena, r.list);
         first = edit(p, &r);
-        if (first)
+        if (first) {
+            check_moves(p, &r, before);
             node_append(records, weights_record(f, n, index, first, p->versions.arena));
+        }
         list_rule(p, &r);
     }
     return records;
@@ -252,6 +279,9 @@ int plan_start(struct plan *p, struct str from, struct str to, struct err *err)
 {
     p->from = from;
     p->to = to;
+    (void)plan_step(p, 50, NULL); /* with calls for both versions, it meets every refusal */
+    if (p->refusal.n)
+        return err_set(err, ERR_INVALID, "%.*s", STR_ARG(p->refusal));
     if (plan_step(p, 0, NULL)->count == 0 && p->has_other)
         return err_set(err, ERR_INVALID,
                        "no rule sends calls to %.*s; see weft describe service %.*s", STR_ARG(from),

@@ -22,6 +22,7 @@ struct plan {
     struct node *rules;     /* a list: the kind, namespace, name, rule and weights of each */
     bool has_other;         /* a rule leads to another version than `to` */
     struct str twins_route; /* one with a rule that leads to `from` twice */
+    struct str refusal;     /* why the edit must not be written; empty if it may */
 };
 
 /* `routes` is a list of all routes. Without a `name` of a route or rule, it gets one for the calls

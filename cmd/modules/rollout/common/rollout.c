@@ -115,6 +115,17 @@ static void delete_left_overs(struct rollout *x)
     }
 }
 
+static int hold(struct rollout *x, struct str version)
+{
+    const struct node *routes = plan_hold(&x->plan, version);
+
+    if (x->plan.refusal.n)
+        return tell_error(x->user, EXIT_REFUSED, "%.*s", STR_ARG(x->plan.refusal));
+    delete_left_overs(x);
+    return rollout_finish(x, routes, "held",
+                          arena_printf(&x->call.arena, "calls go to %.*s", STR_ARG(version)));
+}
+
 static int start(struct rollout *x, struct node *routes)
 {
     const struct rollout_options *o = &x->options;
@@ -129,11 +140,8 @@ static int start(struct rollout *x, struct node *routes)
         code = require_healthy(x, o->hold.n ? o->hold : o->to);
     if (code >= 0)
         return code;
-    if (o->hold.n) {
-        delete_left_overs(x);
-        return rollout_finish(x, plan_hold(&x->plan, o->hold), "held",
-                              arena_printf(&x->call.arena, "calls go to %.*s", STR_ARG(o->hold)));
-    }
+    if (o->hold.n)
+        return hold(x, o->hold);
     if (plan_start(&x->plan, o->from, o->to, &err))
         return tell_failure(x->user, &err);
     if (!x->plan.has_other)
@@ -150,7 +158,7 @@ static int read_and_start(struct rollout *x, const struct rollout_request *q)
 {
     struct arena *a = &x->call.arena;
     struct node *routes = node_new(a, NODE_LIST), *rules = node_new(a, NODE_LIST),
-                *services = node_new(a, NODE_LIST);
+                *services = node_new(a, NODE_LIST), *grants = node_new(a, NODE_LIST);
     const struct node *service;
     int code = service_require(&x->call, q->service, q->ns, false, &service);
 
@@ -160,11 +168,14 @@ static int read_and_start(struct rollout *x, const struct rollout_request *q)
         code = list_documents(&x->call, "destinationrules", STR(""), rules);
     if (code < 0)
         code = list_documents(&x->call, "svc", node_text(service, "namespace"), services);
+    if (code < 0)
+        code = list_documents(&x->call, "referencegrants", node_text(service, "namespace"), grants);
     if (code >= 0)
         return code;
     x->label = service_label(a, service);
     tree_set(a, x->result, "service", x->label);
     versions_init(&x->plan.versions, service, routes, rules, services, a);
+    x->plan.versions.grants = grants;
     code = q->options ? start(x, routes) : abort_rollout(x, routes);
     versions_done(&x->plan.versions);
     return code;

@@ -396,3 +396,50 @@ void versions_set(struct versions *v, const struct node *route, struct node *des
         tree_set(v->arena, to ? to : destination, to ? "host" : "name",
                  node_text(found, "metadata.name"));
 }
+
+/* ---- what a route would lose ---- */
+
+/* Only gateways ask for a ReferenceGrant. */
+static bool has_gateway(const struct node *route)
+{
+    const struct node *n = node_first(route, "spec.parentRefs");
+
+    while (n && str_has_word(STR("Service ServiceEntry"), node_text(n, "kind")))
+        n = n->next;
+    return n != NULL;
+}
+
+static bool is_granted(const struct versions *v, const struct node *route, struct str name)
+{
+    for (const struct node *g = v->grants ? v->grants->first : NULL; g; g = g->next) {
+        bool is_from = false, is_to = false;
+
+        for (const struct node *n = node_first(g, "spec.from"); n; n = n->next)
+            is_from |= str_eq(node_text(n, "kind"), node_text(route, "kind")) &&
+                       str_eq(node_text(n, "namespace"), namespace_of(route));
+        for (const struct node *n = node_first(g, "spec.to"); n; n = n->next)
+            is_to |= str_eq(node_text(n, "kind"), STR("Service")) &&
+                     (node_text(n, "name").n == 0 || str_eq(node_text(n, "name"), name));
+        if (is_from && is_to)
+            return true;
+    }
+    return str_eq(namespace_of(route), v->ns);
+}
+
+/* A route that has no grant at all loses nothing, and so cannot block the service's rollouts. */
+struct str versions_why_not_moved(const struct versions *v, const struct node *route,
+                                  const struct node *from, const struct node *to)
+{
+    const struct node *service = map_get(&v->services, host_of(v, route, to));
+    const struct str name = node_text(service, "metadata.name");
+
+    if (service && has_gateway(route) && is_granted(v, route, node_text(from, "name")) &&
+        !is_granted(v, route, name))
+        return arena_printf(v->arena,
+                            "%.*s %.*s/%.*s may not use the Service %.*s; add the Service of each "
+                            "version to spec.to of the ReferenceGrant in the namespace %.*s",
+                            STR_ARG(node_text(route, "kind")), STR_ARG(namespace_of(route)),
+                            STR_ARG(node_text(route, "metadata.name")), STR_ARG(name),
+                            STR_ARG(v->ns));
+    return STR_NONE;
+}

@@ -16,6 +16,7 @@ struct versions {
     const struct node *service; /* its description */
     struct str ns, name, fqdn, domain;
     struct node *all_rules, *all_services; /* lists: DestinationRules; the namespace's Services */
+    struct node *grants;                   /* a list, or NULL: the namespace's ReferenceGrants */
     struct map subsets;                    /* by name */
     struct map services;                   /* that select a version, by FQDN */
     struct map named;                      /* the subsets and Services that a route may name */
@@ -33,6 +34,9 @@ bool versions_find(const struct versions *v, const struct node *route,
 /* Let such a destination lead to this version. */
 void versions_set(struct versions *v, const struct node *route, struct node *destination,
                   struct str version);
+/* Return why the calls of one such destination must not go to another one, or an empty text. */
+struct str versions_why_not_moved(const struct versions *v, const struct node *route,
+                                  const struct node *from, const struct node *to);
 /* Append the documents that versions_set() has made or changed since the last time. */
 void versions_take_changes(struct versions *v, struct node *list);
 /* Has a rollout made this Service for a version that is gone? */
