@@ -48,6 +48,29 @@ spec:
   from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: infra}]
   to: [%s]
 """
+SITE_ROUTE = FOREIGN_ROUTE.replace("name: site, namespace: infra", "name: web")
+OWN_SERVICE = """
+apiVersion: v1
+kind: Service
+metadata: {name: web-v1, annotations: {}}
+spec: {selector: {app: web, version: v1}, ports: [{name: http, port: 8080}]}
+"""
+POLICIES = {
+    "rule": """
+apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata: {name: NAME}
+spec: {host: NAME, trafficPolicy: {tls: {mode: SIMPLE, insecureSkipVerify: true}}}
+""",
+    "policy": """
+apiVersion: gateway.networking.k8s.io/v1
+kind: BackendTLSPolicy
+metadata: {name: NAME}
+spec:
+  targetRefs: [{group: "", kind: Service, name: NAME}]
+  validation: {hostname: web.test, wellKnownCACertificates: System}
+""",
+}
 TWO_RULES = """
 apiVersion: networking.istio.io/v1
 kind: VirtualService
@@ -80,6 +103,8 @@ def m(mesh):
     mesh.delete("httproute", "web")
     mesh.delete("httproute", "site", "infra", sync=False)
     mesh.delete("referencegrant", "web", sync=False)
+    for name in ("web", "web-v1"):
+        mesh.delete("backendtlspolicy", name, sync=False)
     mesh.clear()
     for name in ("web-v1", "web-v2"):
         mesh.delete("svc", name)
@@ -240,6 +265,19 @@ def test_a_route_of_another_namespace_is_not_moved_beyond_its_grant(m):
     assert_refused(m, "Service web-v2", *SHORT)
     m.apply(GRANT % "{group: '', kind: Service}")
     hold(m, "v2")
+
+
+@pytest.mark.parametrize("kind", POLICIES)
+def test_a_route_is_not_moved_to_a_service_that_lacks_the_tls(m, kind):
+    remedy = "weft/destination-rules-of: web"
+    m.apply("---".join((SITE_ROUTE, OWN_SERVICE, POLICIES[kind].replace("NAME", "web"))))
+    assert_refused(m, remedy, "--hold", "v1")
+    assert_refused(m, remedy, *SHORT)
+    assert_refused(m, remedy, "--from", "v2", "--to", "v1", "--each", "1s")
+    m.apply(OWN_SERVICE.replace("{}", "{" + remedy + "}"))
+    hold(m, "v1")
+    m.apply("---".join((SITE_ROUTE, OWN_SERVICE, POLICIES[kind].replace("NAME", "web-v1"))))
+    hold(m, "v1")
 
 
 def test_a_reader_of_its_own_namespaces_gets_only_the_counts_of_its_services(m):

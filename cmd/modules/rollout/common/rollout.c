@@ -158,7 +158,8 @@ static int read_and_start(struct rollout *x, const struct rollout_request *q)
 {
     struct arena *a = &x->call.arena;
     struct node *routes = node_new(a, NODE_LIST), *rules = node_new(a, NODE_LIST),
-                *services = node_new(a, NODE_LIST), *grants = node_new(a, NODE_LIST);
+                *services = node_new(a, NODE_LIST), *grants = node_new(a, NODE_LIST),
+                *tls_policies = node_new(a, NODE_LIST);
     const struct node *service;
     int code = service_require(&x->call, q->service, q->ns, false, &service);
 
@@ -170,12 +171,16 @@ static int read_and_start(struct rollout *x, const struct rollout_request *q)
         code = list_documents(&x->call, "svc", node_text(service, "namespace"), services);
     if (code < 0)
         code = list_documents(&x->call, "referencegrants", node_text(service, "namespace"), grants);
+    if (code < 0)
+        code = list_documents(&x->call, "backendtlspolicies", node_text(service, "namespace"),
+                              tls_policies);
     if (code >= 0)
         return code;
     x->label = service_label(a, service);
     tree_set(a, x->result, "service", x->label);
     versions_init(&x->plan.versions, service, routes, rules, services, a);
     x->plan.versions.grants = grants;
+    x->plan.versions.tls_policies = tls_policies;
     code = q->options ? start(x, routes) : abort_rollout(x, routes);
     versions_done(&x->plan.versions);
     return code;

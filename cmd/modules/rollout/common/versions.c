@@ -126,6 +126,25 @@ bool versions_find(const struct versions *v, const struct node *route,
     return true;
 }
 
+enum { HAS_TRAFFIC_POLICY = 1, HAS_TLS_POLICY = 2 };
+
+/* Return what a Service of the namespace has under its own name, and so can lend. */
+static unsigned policies_of(const struct versions *v, struct str name)
+{
+    const struct str fqdn = model_fqdn(v->arena, name, v->ns, v->domain);
+    unsigned has = 0;
+
+    for (const struct node *r = v->all_rules->first; r; r = r->next) {
+        if (node_path(r, "spec.trafficPolicy") && str_eq(host_of_rule(v, r), fqdn))
+            has |= HAS_TRAFFIC_POLICY;
+    }
+    for (const struct node *p = v->tls_policies ? v->tls_policies->first : NULL; p; p = p->next) {
+        if (find_named(node_first(p, "spec.targetRefs"), "name", name))
+            has |= HAS_TLS_POLICY;
+    }
+    return has;
+}
+
 /* ---- new documents ---- */
 
 /* Make a DNS label of the text. From the second attempt on, it ends with that number. */
@@ -399,7 +418,7 @@ void versions_set(struct versions *v, const struct node *route, struct node *des
 
 /* ---- what a route would lose ---- */
 
-/* Only gateways ask for a ReferenceGrant. */
+/* Only gateways ask for a ReferenceGrant, and follow a BackendTLSPolicy. */
 static bool has_gateway(const struct node *route)
 {
     const struct node *n = node_first(route, "spec.parentRefs");
@@ -432,6 +451,7 @@ struct str versions_why_not_moved(const struct versions *v, const struct node *r
 {
     const struct node *service = map_get(&v->services, host_of(v, route, to));
     const struct str name = node_text(service, "metadata.name");
+    const unsigned needed = HAS_TRAFFIC_POLICY | (has_gateway(route) ? HAS_TLS_POLICY : 0);
 
     if (service && has_gateway(route) && is_granted(v, route, node_text(from, "name")) &&
         !is_granted(v, route, name))
@@ -441,5 +461,11 @@ struct str versions_why_not_moved(const struct versions *v, const struct node *r
                             STR_ARG(node_text(route, "kind")), STR_ARG(namespace_of(route)),
                             STR_ARG(node_text(route, "metadata.name")), STR_ARG(name),
                             STR_ARG(v->ns));
+    if (service && str_eq(host_of(v, route, from), v->fqdn) && !node_path(service, LENDER_PATH) &&
+        (needed & policies_of(v, v->name) & ~policies_of(v, name)))
+        return arena_printf(v->arena,
+                            "the Service %.*s lacks the trafficPolicy or BackendTLSPolicy of %.*s; "
+                            "give it the annotation " BORROWED_RULES_ANNOTATION ": %.*s",
+                            STR_ARG(name), STR_ARG(v->name), STR_ARG(v->name));
     return STR_NONE;
 }

@@ -16,7 +16,7 @@ struct versions {
     const struct node *service; /* its description */
     struct str ns, name, fqdn, domain;
     struct node *all_rules, *all_services; /* lists: DestinationRules; the namespace's Services */
-    struct node *grants;                   /* a list, or NULL: the namespace's ReferenceGrants */
+    struct node *grants, *tls_policies;    /* lists of the namespace, or NULL */
     struct map subsets;                    /* by name */
     struct map services;                   /* that select a version, by FQDN */
     struct map named;                      /* the subsets and Services that a route may name */
