@@ -280,6 +280,27 @@ def test_a_route_is_not_moved_to_a_service_that_lacks_the_tls(m, kind):
     hold(m, "v1")
 
 
+@pytest.mark.parametrize(
+    ("of_service", "of_version", "lender"),
+    [
+        (POLICIES["rule"], POLICIES["rule"], "web"),
+        (POLICIES["policy"], POLICIES["policy"], "web"),
+        ("", "", "web"),
+        ("", POLICIES["rule"], "web-v1"),
+        (STICKY, POLICIES["rule"], "web-v1"),
+        (STICKY, POLICIES["policy"], "web-v1"),
+    ],
+    ids=["rules", "policies", "none", "only the version", "only its rule has tls", "only it has a policy"],
+)
+def test_a_new_service_borrows_from_the_replaced_one_only_what_the_service_lacks(m, of_service, of_version, lender):
+    route = SITE_ROUTE.replace("web, namespace: default", "web-v1")
+    documents = (route, OWN_SERVICE, of_service.replace("NAME", "web"), of_version.replace("NAME", "web-v1"))
+    m.apply("---".join(filter(None, documents)))
+    hold(m, "v2")
+    created = m.api("GET", "/v1/namespaces/default/svc/web-v2")[1]
+    assert created["metadata"]["annotations"]["weft/destination-rules-of"] == lender
+
+
 def test_a_reader_of_its_own_namespaces_gets_only_the_counts_of_its_services(m):
     def ask(namespace, **query):
         token = m.api("POST", "/v1/operators", {"name": "r", "role": "view", "namespaces": [namespace]})[1]["token"]

@@ -126,7 +126,7 @@ bool versions_find(const struct versions *v, const struct node *route,
     return true;
 }
 
-enum { HAS_TRAFFIC_POLICY = 1, HAS_TLS_POLICY = 2 };
+enum { HAS_TRAFFIC_POLICY = 1, HAS_TLS_POLICY = 2, HAS_RULE_WITH_TLS = 4 };
 
 /* Return what a Service of the namespace has under its own name, and so can lend. */
 static unsigned policies_of(const struct versions *v, struct str name)
@@ -135,8 +135,13 @@ static unsigned policies_of(const struct versions *v, struct str name)
     unsigned has = 0;
 
     for (const struct node *r = v->all_rules->first; r; r = r->next) {
-        if (node_path(r, "spec.trafficPolicy") && str_eq(host_of_rule(v, r), fqdn))
-            has |= HAS_TRAFFIC_POLICY;
+        const struct node *policy = node_path(r, "spec.trafficPolicy");
+
+        if (!policy || !str_eq(host_of_rule(v, r), fqdn))
+            continue;
+        has |= HAS_TRAFFIC_POLICY | (node_path(policy, "tls") ? HAS_RULE_WITH_TLS : 0);
+        for (const struct node *n = node_first(policy, "portLevelSettings"); n; n = n->next)
+            has |= node_path(n, "tls") ? HAS_RULE_WITH_TLS : 0;
     }
     for (const struct node *p = v->tls_policies ? v->tls_policies->first : NULL; p; p = p->next) {
         if (find_named(node_first(p, "spec.targetRefs"), "name", name))
@@ -206,7 +211,17 @@ static bool is_created(const struct node *document)
     return str_eq(node_text(document, CREATOR_PATH), STR(CREATOR));
 }
 
-/* It takes the DestinationRules of the service that it replaces, which may require TLS. */
+/* A new Service borrows from the service itself, which outlasts its versions, unless the one that
+ * it replaces gets something more, such as TLS. */
+static struct str lender_for(const struct versions *v, const struct node *replaced)
+{
+    struct str name = node_text(replaced, LENDER_PATH);
+
+    if (name.n == 0 || !policies_of(v, name))
+        name = node_text(replaced, "metadata.name");
+    return name.n && (policies_of(v, name) & ~policies_of(v, v->name)) ? name : v->name;
+}
+
 static struct node *add_service(struct versions *v, const struct node *like, struct str version)
 {
     struct arena *a = v->arena;
@@ -214,10 +229,7 @@ static struct node *add_service(struct versions *v, const struct node *like, str
         v, "v1", "Service", v->ns, arena_printf(a, "%.*s-%.*s", STR_ARG(v->name), STR_ARG(version)),
         v->all_services);
     const struct node *ports = node_path(like, "spec.ports");
-    struct str lender = node_text(like, LENDER_PATH);
 
-    if (lender.n == 0)
-        lender = like ? node_text(like, "metadata.name") : v->name;
     node_set(tree_make(a, s, "spec", NODE_MAP), STR("selector"),
              with_version(a, own_selector(v), version));
     if (ports)
@@ -232,7 +244,7 @@ static struct node *add_service(struct versions *v, const struct node *like, str
         tree_set(a, port, "appProtocol", arena_lower(a, node_text(n, "protocol")));
     }
     tree_set(a, s, CREATOR_PATH, STR(CREATOR));
-    tree_set(a, s, LENDER_PATH, lender);
+    tree_set(a, s, LENDER_PATH, lender_for(v, like));
     node_append(v->all_services, s);
     map_put(&v->services, versions_fqdn(v, node_text(s, "metadata.name"), s), s);
     note_change(v, s);
