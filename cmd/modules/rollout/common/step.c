@@ -11,6 +11,16 @@
 #define LEAST_TAIL_MS 100u     /* a busy machine delays some calls that long */
 #define KNOWN_CALLS   1000000u /* of a baseline that is no estimate */
 
+/* The errors that a step judges. */
+static const struct {
+    enum step_end end;
+    enum counter which;
+} errors[] = {{STEP_SOURCE, COUNTER_FAILED},
+              {STEP_SOURCE, COUNTER_CLIENT_ERRORS},
+              {STEP_DESTINATION, COUNTER_FAILED},
+              {STEP_DESTINATION, COUNTER_CLIENT_ERRORS},
+              {STEP_DESTINATION, COUNTER_RETRIES}};
+
 double step_share(const struct call_counts *c, enum counter which)
 {
     return (double)c->n[which] / (double)MAX(c->n[COUNTER_CALLS], 1);
@@ -165,17 +175,27 @@ static enum step_verdict judge_latency(const struct step *s, const struct step_l
     return evidence >= CLEAR && is_still_slow ? STEP_SLOW : STEP_UNDECIDED;
 }
 
-/* Do both versions fail clearly more calls than the old one did before the step? The new one may be
- * the cause, and these calls would hide its own failures. */
-static bool is_partial_outage(const struct step *s, enum step_end end)
+/* Do both versions have clearly more of these errors than the old one had before the step? */
+static bool have_both_risen(const struct step *s, const struct step_calls *c, enum step_end end,
+                            enum counter which)
 {
-    const struct call_counts *old = &s->calls.old[end], *past = &s->past[end];
-    const struct call_baseline usual = {step_share(past, COUNTER_FAILED), past->n[COUNTER_CALLS]};
+    const struct call_counts *old = &c->old[end], *past = &s->past[end];
+    const struct call_baseline usual = {step_share(past, which), past->n[COUNTER_CALLS]};
+    const uint64_t calls = old->n[COUNTER_CALLS];
 
-    return has_peers(s, end) && usual.calls >= CALL_BASELINE_MIN &&
-           2 * step_share(&s->calls.new[end], COUNTER_FAILED) >= step_share(old, COUNTER_FAILED) &&
-           call_compare_errors(old->n[COUNTER_FAILED], old->n[COUNTER_CALLS], usual, LEAST_SHARE) >=
-               2 * CLEAR;
+    return calls >= CALL_BASELINE_MIN && usual.calls >= CALL_BASELINE_MIN &&
+           2 * step_share(&c->new[end], which) >= step_share(old, which) &&
+           call_compare_errors(MIN(old->n[which], calls), calls, usual, LEAST_SHARE) >= 2 * CLEAR;
+}
+
+/* The new version may be the cause of such errors, and they would hide its own. */
+static bool is_partial_outage(const struct step *s, const struct step_calls *c)
+{
+    bool is = false;
+
+    for (size_t i = 0; i < COUNT(errors); i++)
+        is |= have_both_risen(s, c, errors[i].end, errors[i].which);
+    return is && s->percent < 100;
 }
 
 enum step_verdict step_judge(const struct step *s, const struct step_limits *l, enum step_end *end)
@@ -201,7 +221,7 @@ enum step_verdict step_judge(const struct step *s, const struct step_limits *l, 
                : STEP_SOURCE;
     if (s->is_silent)
         lack = STEP_SILENT;
-    else if (s->counted_ms < l->each_ms || is_partial_outage(s, *end))
+    else if (s->counted_ms < l->each_ms || is_partial_outage(s, &s->calls))
         lack = STEP_OUTAGE;
     else if (new[*end].n[COUNTER_CALLS] < l->min_calls)
         lack = STEP_FEW_CALLS;

@@ -213,7 +213,7 @@ static struct str explain(struct rollout *x, const struct watch *w, enum step_ve
                             (unsigned long long)x->options.limits.min_calls);
     return arena_printf(a, "%.*s cannot be judged, because %s; see weft status", STR_ARG(to),
                         verdict == STEP_SILENT ? "one of its hosts does not report"
-                                               : "both versions fail many calls");
+                                               : "both versions fail or reject many calls");
 }
 
 /* ---- one step ---- */

@@ -29,6 +29,7 @@ struct day {
     unsigned each_s, max_p95_ms;
     double usual_rejections;   /* of both versions */
     double repeats;            /* the share that the new version's own agent sends again */
+    enum counter outage_as;    /* if set, the calls of the outage count as this and do not fail */
     enum step_verdict verdict; /* a bad one must come at the first step */
 };
 
@@ -44,9 +45,10 @@ static void add_call(const struct day *d, bool is_new, unsigned now_s, unsigned 
     const double ms = d->usual_ms * exp2(2 * (uniform(rng) + uniform(rng) - 1)) *
                           (uniform(rng) < 0.02 ? 20 : 1) * (is_new ? 1 + d->slower + cold : 1) +
                       (is_new && d->stalls > 0 && uniform(rng) < d->stalls ? 2000 : 0);
-    const bool fails = uniform(rng) < d->failures + (is_new ? d->more_failures : 0) ||
-                       (now_s > 60 && now_s <= 60 + d->outage_s && !(is_new && d->spares_new) &&
-                        (d->spared <= 0 || uniform(rng) >= d->spared)) ||
+    const bool fails_anyway = uniform(rng) < d->failures + (is_new ? d->more_failures : 0);
+    const bool is_hit = !fails_anyway && now_s > 60 && now_s <= 60 + d->outage_s &&
+                        !(is_new && d->spares_new) && (d->spared <= 0 || uniform(rng) >= d->spared);
+    const bool fails = fails_anyway || (is_hit && !d->outage_as) ||
                        (is_new && (*new_calls)++ < d->cold_failures && now_s <= PERIOD_S);
     const bool rejects = (!fails && is_new && uniform(rng) < d->rejections) ||
                          (d->usual_rejections > 0 && uniform(rng) < d->usual_rejections);
@@ -54,6 +56,8 @@ static void add_call(const struct day *d, bool is_new, unsigned now_s, unsigned 
     ends[STEP_DESTINATION].n[COUNTER_RETRIES] +=
         is_new && d->repeats > 0 && uniform(rng) < d->repeats;
     for (enum step_end e = 0; e < STEP_ENDS; e++) {
+        if (is_hit && d->outage_as && (d->outage_as != COUNTER_RETRIES || e == STEP_DESTINATION))
+            ends[e].n[d->outage_as]++;
         ends[e].n[COUNTER_CALLS]++;
         ends[e].n[COUNTER_FAILED] += fails && !(d->retries && e == STEP_SOURCE);
         ends[e].n[COUNTER_CLIENT_ERRORS] += rejects;
@@ -133,6 +137,8 @@ TEST(good_versions_are_promoted_on_untidy_days)
         {"it closes idle connections", 4, 20, .repeats = 0.01, .verdict = STEP_GOOD},
         {"some calls get 404 anyway", 4, 20, .usual_rejections = 0.03, .verdict = STEP_GOOD},
         {"many calls get 404 anyway", 4, 20, .usual_rejections = 0.2, .verdict = STEP_GOOD},
+        {"many calls have always got 404", 4, 20, .usual_rejections = 0.2, .has_past = true,
+         .verdict = STEP_GOOD},
         {"short steps", 60, 20, 0.002, .cold = 10, .half_life_s = 5, .each_s = 30,
          .verdict = STEP_GOOD},
     };
@@ -169,6 +175,12 @@ TEST(missing_numbers_never_pass)
         {"a lasting outage", 10, 20, .outage_s = 3600, .verdict = STEP_OUTAGE},
         {"a lasting outage of a third", 10, 20, 0.002, .outage_s = 3600, .spared = 0.7,
          .has_past = true, .verdict = STEP_OUTAGE},
+        {"both begin to reject a third", 10, 20, .outage_s = 3600, .spared = 0.7, .has_past = true,
+         .outage_as = COUNTER_CLIENT_ERRORS, .verdict = STEP_OUTAGE},
+        {"both begin to reject all", 10, 20, .outage_s = 3600, .has_past = true,
+         .outage_as = COUNTER_CLIENT_ERRORS, .verdict = STEP_OUTAGE},
+        {"both begin to drop a third", 10, 20, .outage_s = 3600, .spared = 0.7, .has_past = true,
+         .outage_as = COUNTER_RETRIES, .verdict = STEP_OUTAGE},
     };
 
     check_days(days, COUNT(days));
