@@ -9,6 +9,7 @@
 #define LEAST_SHARE   0.05 /* see judge_share() */
 #define ABOVE_P95     0.05
 #define LEAST_TAIL_MS 100u     /* a busy machine delays some calls that long */
+#define CALM_CALLS    100u     /* fewer may have few errors by chance, while an outage lasts */
 #define KNOWN_CALLS   1000000u /* of a baseline that is no estimate */
 
 /* The errors that a step judges. */
@@ -62,10 +63,64 @@ static bool is_outage(const struct step *s, const struct step_calls *period)
     return s->is_in_outage || (old.n[COUNTER_CALLS] > 0 && new.n[COUNTER_CALLS] > 0);
 }
 
+/* Do both versions have clearly more of these errors than the old one had before the step? */
+static bool have_both_risen(const struct step *s, const struct step_calls *c, enum step_end end,
+                            enum counter which)
+{
+    const struct call_counts *old = &c->old[end], *past = &s->past[end];
+    const struct call_baseline usual = {step_share(past, which), past->n[COUNTER_CALLS]};
+    const uint64_t calls = old->n[COUNTER_CALLS];
+
+    return calls >= CALL_BASELINE_MIN && usual.calls >= CALL_BASELINE_MIN &&
+           2 * step_share(&c->new[end], which) >= step_share(old, which) &&
+           call_compare_errors(MIN(old->n[which], calls), calls, usual, LEAST_SHARE) >= 2 * CLEAR;
+}
+
+/* The new version may be the cause of such errors, and they would hide its own. */
+static bool is_partial_outage(const struct step *s, const struct step_calls *c)
+{
+    bool is = false;
+
+    for (size_t i = 0; i < COUNT(errors); i++)
+        is |= have_both_risen(s, c, errors[i].end, errors[i].which);
+    return is && s->percent < 100;
+}
+
+/* One period may have too few calls to show a partial outage, so those in a row in which the old
+ * version has many errors are judged together. They count if the new version is clearly worse. */
+static bool follow_streak(struct step *s, const struct step_limits *l,
+                          const struct step_calls *period)
+{
+    bool goes_on = false, is_worse = false;
+
+    for (enum step_end e = 0; e < STEP_ENDS; e++) {
+        call_counts_add(&s->streak.old[e], &period->old[e]);
+        call_counts_add(&s->streak.new[e], &period->new[e]);
+    }
+    for (size_t i = 0; i < COUNT(errors); i++) {
+        const enum step_end end = errors[i].end;
+        const enum counter which = errors[i].which;
+        const struct call_counts *old = &s->streak.old[end], *new = &s->streak.new[end];
+        const struct call_baseline peers = {step_share(old, which), old->n[COUNTER_CALLS]};
+        const uint64_t calls = new->n[COUNTER_CALLS];
+
+        goes_on |= step_share(&period->old[end], which) >=
+                   fmax(LEAST_SHARE, 2 * step_share(&s->past[end], which));
+        is_worse |= call_compare_errors_by(MIN(new->n[which], calls), calls, peers,
+                                           l->max_failures) >= CLEAR;
+    }
+    s->calm_calls = goes_on ? 0
+                            : s->calm_calls + MAX(period->old[STEP_SOURCE].n[COUNTER_CALLS],
+                                                  period->old[STEP_DESTINATION].n[COUNTER_CALLS]);
+    if (!goes_on && (!s->is_in_outage || s->calm_calls >= CALM_CALLS))
+        s->streak = (struct step_calls){0};
+    return !is_worse && is_partial_outage(s, &s->streak);
+}
+
 void step_add(struct step *s, const struct step_limits *l, const struct step_calls *period,
               int64_t lasted_ms)
 {
-    s->is_in_outage = is_outage(s, period);
+    s->is_in_outage = follow_streak(s, l, period) || is_outage(s, period);
     s->counted_ms += s->is_in_outage ? 0 : lasted_ms - s->lasted_ms;
     s->lasted_ms = lasted_ms;
     for (enum step_end e = 0; e < STEP_ENDS && !s->is_in_outage; e++) {
@@ -173,29 +228,6 @@ static enum step_verdict judge_latency(const struct step *s, const struct step_l
         is_last(s, l) ? slowness(s, l, end, &recent, CALL_SLOW_FACTOR - 1) >= CALL_EVIDENCE_DOUBTFUL
                       : is_warm && slowness(s, l, end, &recent, CALL_SLOW_FACTOR) >= CLEAR;
     return evidence >= CLEAR && is_still_slow ? STEP_SLOW : STEP_UNDECIDED;
-}
-
-/* Do both versions have clearly more of these errors than the old one had before the step? */
-static bool have_both_risen(const struct step *s, const struct step_calls *c, enum step_end end,
-                            enum counter which)
-{
-    const struct call_counts *old = &c->old[end], *past = &s->past[end];
-    const struct call_baseline usual = {step_share(past, which), past->n[COUNTER_CALLS]};
-    const uint64_t calls = old->n[COUNTER_CALLS];
-
-    return calls >= CALL_BASELINE_MIN && usual.calls >= CALL_BASELINE_MIN &&
-           2 * step_share(&c->new[end], which) >= step_share(old, which) &&
-           call_compare_errors(MIN(old->n[which], calls), calls, usual, LEAST_SHARE) >= 2 * CLEAR;
-}
-
-/* The new version may be the cause of such errors, and they would hide its own. */
-static bool is_partial_outage(const struct step *s, const struct step_calls *c)
-{
-    bool is = false;
-
-    for (size_t i = 0; i < COUNT(errors); i++)
-        is |= have_both_risen(s, c, errors[i].end, errors[i].which);
-    return is && s->percent < 100;
 }
 
 enum step_verdict step_judge(const struct step *s, const struct step_limits *l, enum step_end *end)

@@ -30,9 +30,11 @@ struct step {
     unsigned percent;
     struct call_counts past[STEP_ENDS]; /* of the old version, for when that gets no calls */
     struct step_calls calls;
+    struct step_calls streak; /* of the latest periods in which the old version has many errors */
+    uint64_t calm_calls;      /* of the old version, since the latest such period */
     struct deploy_latency latency[STEP_ENDS];
     int64_t lasted_ms;
-    int64_t counted_ms; /* without the periods in which both versions failed most calls */
+    int64_t counted_ms; /* without the periods of an outage of both versions */
     int64_t first_failure_ms, last_failure_ms;
     bool is_in_outage;
     bool is_silent; /* the latest period lacks a host of the new version */

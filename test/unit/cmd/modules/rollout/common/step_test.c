@@ -131,6 +131,10 @@ TEST(good_versions_are_promoted_on_untidy_days)
         {"the database is away", 10, 20, 0.002, .outage_s = 120, .verdict = STEP_GOOD},
         {"a third fails for a while", 10, 20, 0.002, .outage_s = 60, .spared = 0.7,
          .has_past = true, .verdict = STEP_GOOD},
+        {"a third fails for most of a step", 10, 20, 0.002, .outage_s = 220, .spared = 0.7,
+         .has_past = true, .verdict = STEP_GOOD},
+        {"a third is rejected for most of a step", 10, 20, .outage_s = 220, .spared = 0.7,
+         .has_past = true, .outage_as = COUNTER_CLIENT_ERRORS, .verdict = STEP_GOOD},
         {"a third has always failed", 60, 20, 0.3, .has_past = true, .verdict = STEP_GOOD},
         {"only the old version begins to fail", 10, 20, .outage_s = 3600, .spared = 0.7,
          .spares_new = true, .has_past = true, .verdict = STEP_GOOD},
@@ -154,6 +158,9 @@ TEST(bad_versions_are_taken_back_at_the_first_step)
         {"retries hide it", 10, 20, .more_failures = 0.1, .retries = true, .verdict = STEP_FAILS},
         {"beside a fifth that fails anyway", 60, 20, 0.2, .more_failures = 0.1,
          .verdict = STEP_FAILS},
+        {"it fails while both reject a third", 10, 20, .more_failures = 0.1, .outage_s = 3600,
+         .spared = 0.7, .has_past = true, .outage_as = COUNTER_CLIENT_ERRORS,
+         .verdict = STEP_FAILS},
         {"it answers 404", 10, 20, .rejections = 0.5, .verdict = STEP_REJECTS},
         {"a tenth gets 400", 10, 20, .rejections = 0.1, .verdict = STEP_REJECTS},
         {"a tenth is dropped", 10, 20, .repeats = 0.1, .verdict = STEP_DROPS},
@@ -175,6 +182,8 @@ TEST(missing_numbers_never_pass)
         {"a lasting outage", 10, 20, .outage_s = 3600, .verdict = STEP_OUTAGE},
         {"a lasting outage of a third", 10, 20, 0.002, .outage_s = 3600, .spared = 0.7,
          .has_past = true, .verdict = STEP_OUTAGE},
+        {"a lasting outage of an eighth", 10, 20, .outage_s = 3600, .spared = 0.875,
+         .has_past = true, .verdict = STEP_OUTAGE},
         {"both begin to reject a third", 10, 20, .outage_s = 3600, .spared = 0.7, .has_past = true,
          .outage_as = COUNTER_CLIENT_ERRORS, .verdict = STEP_OUTAGE},
         {"both begin to reject all", 10, 20, .outage_s = 3600, .has_past = true,
@@ -184,4 +193,26 @@ TEST(missing_numbers_never_pass)
     };
 
     check_days(days, COUNT(days));
+}
+
+TEST(a_few_good_calls_do_not_end_a_partial_outage)
+{
+    static const struct {
+        unsigned failed; /* of the 40 calls of each version */
+        bool is_in_outage;
+    } periods[] = {{0, false}, {16, true}, {0, true}, {12, true}, {0, true}, {0, true}, {0, false}};
+    const struct step_limits limits = {300000, 0.01, 0, 100};
+    struct step s = {.percent = 50};
+
+    s.past[STEP_SOURCE].n[COUNTER_CALLS] = 1000;
+    for (size_t i = 0; i < COUNT(periods); i++) {
+        struct step_calls period = {0};
+
+        period.old[STEP_SOURCE].n[COUNTER_CALLS] = 40;
+        period.old[STEP_SOURCE].n[COUNTER_FAILED] = periods[i].failed;
+        period.new[STEP_SOURCE] = period.old[STEP_SOURCE];
+        step_add(&s, &limits, &period, s.lasted_ms + PERIOD_S * 1000ll);
+        assert_int_equal(s.is_in_outage, periods[i].is_in_outage);
+    }
+    assert_int_equal(s.counted_ms, 2 * PERIOD_S * 1000);
 }
