@@ -233,6 +233,7 @@ class Process:
         self.log = host.dir / f"{name}.log"
         self.argv = argv
         out = open(self.log, "ab")
+        self.log_start = out.tell()
         keep = host.mesh.keep
         libc = ctypes.CDLL(None)
 
@@ -275,7 +276,12 @@ class Process:
         return self.stop(signal.SIGKILL)
 
     def text(self):
+        """The log, also with the output of earlier processes of the same name."""
         return self.log.read_text(errors="replace") if self.log.exists() else ""
+
+    def own_text(self) -> str:
+        """The log since this process started."""
+        return self.log.read_bytes()[self.log_start :].decode(errors="replace")
 
 
 class Host:

@@ -148,7 +148,7 @@ def test_the_copy_of_a_backup_fails_aloud_and_is_tried_again(single):
     set_keys(control, backup_command="true ; false")
     assert "would begin a comment" in control.weft("server", "run").stderr
     restart(m, backup_command="true")
-    wait_until("it has run", lambda: "copied=1" in m.server_process.text().rsplit("server runs", 1)[-1])
+    wait_until("it has run", lambda: "copied=1" in m.server_process.own_text())
 
     (control.state / "backups").rename(m.dir / "aside")
     (control.state / "backups").write_text("")

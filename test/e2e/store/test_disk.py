@@ -300,7 +300,7 @@ def test_a_host_stays_connected_to_a_server_that_cannot_store_its_drain():
         check_refusal()
         web.agent.kill()
         web.start_agent()
-        wait_until("the new agent is let in", lambda: "server connected" in web.agent.text())
+        wait_until("the new agent is let in", lambda: "server connected" in web.agent.own_text())
         check_refusal()
         wait_until("status has the cause", lambda: "of host web are not stored" in control.weft("status").stdout, 60)
         assert is_in_use()
