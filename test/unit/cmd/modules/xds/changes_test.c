@@ -7,11 +7,11 @@
     "{\"metadata\": {\"labels\": {" labels "}}, \"spec\": {\"ports\": [" port "]" more "}}"
 #define AT(ip) ", \"endpoints\": [{\"address\": \"" ip "\"}]"
 
-TEST(only_changes_of_endpoints_need_no_prediction)
+TEST(changes_of_endpoints_need_no_prediction)
 {
     static const struct {
         const char *kind, *before, *after;
-        bool is_of_endpoints;
+        bool keeps_listeners;
     } rows[] = {
         {"ServiceEntry", ENTRY("", "80", AT("10.0.0.1")), ENTRY("", "80", AT("10.0.0.2")), true},
         {"ServiceEntry", ENTRY("", "80", ""), ENTRY("", "80", AT("10.0.0.2")), true},
@@ -25,7 +25,7 @@ TEST(only_changes_of_endpoints_need_no_prediction)
     };
 
     for (size_t i = 0; i < COUNT(rows); i++)
-        CHECK_INT(envoy_change_is_of_endpoints(str_from(rows[i].kind), str_from(rows[i].before),
+        CHECK_INT(envoy_change_keeps_listeners(str_from(rows[i].kind), str_from(rows[i].before),
                                                str_from(rows[i].after)),
-                  rows[i].is_of_endpoints);
+                  rows[i].keeps_listeners);
 }

@@ -1,6 +1,7 @@
 /* A configuration that reuses parts of the previous one equals one that is made from nothing. */
 #include "cmd/modules/envoy/translate/config.h"
 
+#include "cmd/modules/envoy/server/envoy_changes.h"
 #include "mesh/base/random.h"
 #include "test/unit/fixtures/catalog_world.h"
 
@@ -14,6 +15,11 @@
     "---\napiVersion: weft/v1\nkind: RateLimit\nmetadata: {name: all, namespace: shop}\n"          \
     "spec: {selector: {matchLabels: {app: reviews}},\n"                                            \
     "  limits: [{name: all, requests: 90, scope: service}]}\n"
+
+#define GATEWAY                                                                                    \
+    RULE("Gateway", "edge", "shop",                                                                \
+         "{selector: {app: edge}, servers: [{hosts: ['*'], port: {number: 81, name: http, "        \
+         "protocol: HTTP}}]}")
 
 enum { FORMS = 4, INSTANCES = 7 };
 enum { OF_ENTRY, OF_RULE, OF_LIMIT, DOCUMENTS };
@@ -45,6 +51,7 @@ struct run {
     struct map subscriptions;
     struct envoy_config config;
     unsigned certified; /* by each translation of the rules */
+    struct str routes;  /* the JSON of a VirtualService, or empty */
 };
 
 static int certify(void *arg, struct str identity, struct str *chain, struct str *key,
@@ -88,13 +95,17 @@ static struct self self_of(struct world *w, const struct state *s)
     own->identity = STR("spiffe://td.example/ns/shop/sa/reviews");
     own->app = (struct addr){.family = 4, .ip = {127, 0, 0, 1}, .port = 8080};
     own->listen = addr_with_port(w->rows[0].address, own->port);
+    own[1] = w->rows[INSTANCES].service;
+    own[1].key = STR("shop/edge.shop.svc.cluster.local");
+    own[1].fqdn = STR("edge.shop.svc.cluster.local");
+    own[1].identity = STR("spiffe://td.example/ns/shop/sa/edge");
     return (struct self){.host_id = w->rows[0].host_id,
                          .host = arena_printf(&w->arena, "host%u", s->host),
                          .ns = STR("shop"),
                          .address = w->rows[0].address,
                          .identity = STR("spiffe://td.example/ns/shop/sa/host"),
                          .services = own,
-                         .service_count = 1,
+                         .service_count = 1u + own[1].is_gateway,
                          .listeners = listeners,
                          .listener_count = COUNT(listeners)};
 }
@@ -165,9 +176,16 @@ static bool follow(struct run *r)
     buf_adds(&yaml, NOTHING);
     for (size_t i = 0; i < DOCUMENTS; i++)
         buf_adds(&yaml, documents[i][form[i]]);
+    if (r->routes.n > 0)
+        buf_printf(&yaml, GATEWAY "---\n%.*s\n", STR_ARG(r->routes));
     world_init(&w, buf_str(&yaml).p);
     for (size_t i = 0; i < INSTANCES; i++)
         add_instance(&w, i, r->state.instances[i]);
+    if (r->routes.n > 0) {
+        registered(&w, "shop", "edge", "10.0.0.1", 0, 0, "app=edge");
+        w.rows[INSTANCES].host_id = w.rows[0].host_id;
+        w.rows[INSTANCES].service.is_gateway = true;
+    }
     build(&w);
     is_translated = follow_world(r, &w);
     world_done(&w);
@@ -248,4 +266,67 @@ TEST(without_a_shared_limit_no_change_of_endpoints_drains)
         CHECK(sum_of_listeners(&r) == listeners && !r.config.takes_access);
     }
     run_done(&r);
+}
+
+#define EDITS(side, edit) "\"headers\": {\"" side "\": {" edit "}},"
+
+/* Each row has the forms of one member of a rule, or of its first destination. */
+static const char *const rule_members[][FORMS] = {
+    {"", "\"timeout\": \"1s\",", "\"timeout\": \"2s\",", "\"name\": \"a\","},
+    {"", "", "\"match\": [{\"uri\": {\"prefix\": \"/a\"}}],", "\"rewrite\": {\"uri\": \"/b\"},"},
+    {"", "\"retries\": {\"attempts\": 0},", "\"retries\": {\"attempts\": 5},",
+     "\"fault\": {\"abort\": {\"httpStatus\": 503, \"percentage\": {\"value\": 100}}},"},
+    {"", "\"corsPolicy\": {\"allowOrigins\": [{\"exact\": \"a\"}]},",
+     "\"mirror\": {\"host\": \"reviews\"}, \"mirrorPercentage\": {\"value\": 0},",
+     "\"mirror\": {\"host\": \"reviews\"}, \"mirrorPercentage\": {\"value\": 50},"},
+    {"", EDITS("request", "\"set\": {\"x-forwarded-proto\": \"https\"}"),
+     EDITS("response", "\"add\": {\"x-a\": \"b\"}"), EDITS("response", "\"remove\": [\"Server\"]")},
+    {"", "", EDITS("request", "\"remove\": [\"x-b\"]"),
+     EDITS("response", "\"set\": {\"server\": \"a\"}")},
+    {"\"weight\": 0,", "\"weight\": 10,", "\"weight\": 90,", "\"weight\": 100,"},
+};
+
+static struct str routes_of(const uint8_t *form, struct arena *a)
+{
+    return arena_printf(
+        a,
+        "{\"apiVersion\": \"networking.istio.io/v1\", \"kind\": \"VirtualService\", \"metadata\": "
+        "{\"name\": \"ratings\", \"namespace\": \"shop\"}, \"spec\": {\"hosts\": [\"ratings\"], "
+        "\"gateways\": [\"mesh\", \"edge\"], \"http\": [{%s %s %s %s %s \"route\": [{%s %s "
+        "\"destination\": {\"host\": \"reviews\"}}, {\"weight\": 1, \"destination\": {\"host\": "
+        "\"ratings\"}}]}]}}",
+        rule_members[0][form[0]], rule_members[1][form[1]], rule_members[2][form[2]],
+        rule_members[3][form[3]], rule_members[4][form[4]], rule_members[5][form[5]],
+        rule_members[6][form[6]]);
+}
+
+TEST(a_change_of_routes_that_is_said_to_keep_listeners_drains_none)
+{
+    uint8_t form[COUNT(rule_members)] = {0};
+    struct run r = {.api = ENVOY_REST};
+    unsigned kept = 0, drained = 0;
+    uint64_t seed = 13;
+    struct arena a;
+
+    arena_init(&a);
+    for (unsigned i = 0; i < STEPS; i++) {
+        const uint64_t listeners = sum_of_listeners(&r);
+        const struct str before = r.routes;
+        const bool was_due = r.config.has_due_drain;
+        bool drains;
+
+        form[i % COUNT(form)] = (uint8_t)(random_next(&seed) % FORMS);
+        r.routes = routes_of(form, &a);
+        (void)follow(&r);
+        drains = r.config.takes_access || (!was_due && sum_of_listeners(&r) != listeners);
+        drained += drains;
+        if (envoy_change_keeps_listeners(STR("VirtualService"), before, r.routes)) {
+            CHECK(!drains);
+            kept += !str_eq(before, r.routes);
+        }
+    }
+    CHECK(map_get(&r.config.resources[XDS_LISTENER], STR("gateway_0.0.0.0:81")));
+    CHECK(kept > STEPS / 8 && drained > STEPS / 20);
+    run_done(&r);
+    arena_done(&a);
 }
