@@ -340,28 +340,38 @@ static enum policy_action action_of(const struct authorization_policy *p)
     return actions[p->action];
 }
 
-static bool is_in_set(struct compiler *b, const struct object *o, const struct shared_port *port,
-                      struct str provider, const struct policy_set *set)
+struct service_policies compile_service_policies(struct compiler *b, const struct local_service *s,
+                                                 struct object *const *from, size_t count)
 {
-    const struct authorization_policy *p = o->spec;
+    const struct shared_port port = shared_port_of(b, s);
+    struct service_policies own = {.service = s};
 
-    return action_of(p) == set->action && authorization_is_dry_run(o) == set->is_dry_run &&
-           (!p->provider || str_eq(compile_authorizer_name(b, o), provider)) &&
-           shared_port_is_target(port, o->meta.ns, &p->target);
+    for (size_t i = 0; i < count; i++) {
+        struct object *o = from[i];
+
+        if (shared_port_is_target(&port, o->meta.ns, catalog_policy_target(o)))
+            object_list_add(&own.list, &b->tmp, o);
+    }
+    return own;
 }
 
-bool compile_policy_set(struct compiler *b, const struct local_service *s, struct arena *a,
-                        struct str provider, bool by_server_name, struct policy_set *set)
+static bool is_in_set(const struct object *o, const struct policy_set *set)
 {
-    const struct object **policies =
-        ARENA_ARRAY(&b->tmp, b->authorization_count, const struct object *);
-    const struct shared_port port = shared_port_of(b, s);
+    return action_of(o->spec) == set->action && authorization_is_dry_run(o) == set->is_dry_run;
+}
+
+bool compile_policy_set(struct compiler *b, const struct service_policies *own, struct arena *a,
+                        bool by_server_name, struct policy_set *set)
+{
+    const struct object **policies = ARENA_ARRAY(&b->tmp, own->list.count, const struct object *);
     size_t count = 0, rules = 0;
 
-    for (size_t i = 0; i < b->authorization_count; i++) {
-        if (is_in_set(b, b->authorizations[i], &port, provider, set)) {
-            policies[count++] = b->authorizations[i];
-            rules += ((const struct authorization_policy *)b->authorizations[i]->spec)->rules_count;
+    for (size_t i = 0; i < own->list.count; i++) {
+        const struct object *o = own->list.items[i];
+
+        if (is_in_set(o, set)) {
+            NEXT_SLOT(policies, count, own->list.count) = o;
+            rules += ((const struct authorization_policy *)o->spec)->rules_count;
         }
     }
     set->rules = ARENA_ARRAY(a, rules, struct authorization_rule);
@@ -369,7 +379,7 @@ bool compile_policy_set(struct compiler *b, const struct local_service *s, struc
         const struct authorization_policy *p = policies[i]->spec;
         struct set_builder f = {.b = b,
                                 .a = a,
-                                .service = s,
+                                .service = own->service,
                                 .from = policies[i],
                                 .action = set->action,
                                 .is_tcp = set->is_tcp,
@@ -387,6 +397,8 @@ bool compile_policy_set(struct compiler *b, const struct local_service *s, struc
 static size_t fill_sets(struct compiler *b, const struct local_service *s, struct listener *l,
                         struct policy_set *sets)
 {
+    const struct service_policies own =
+        compile_service_policies(b, s, b->authorizations, b->authorization_count);
     size_t count = 0;
 
     for (unsigned action = 0; action < POLICY_CUSTOM; action++) {
@@ -400,7 +412,7 @@ static size_t fill_sets(struct compiler *b, const struct local_service *s, struc
                 continue;
             /* An ALLOW set without rules refuses everybody. */
             if (s->lacks_rules ? action == POLICY_ALLOW && !set.is_dry_run
-                               : compile_policy_set(b, s, &l->part.arena, STR_NONE, false, &set))
+                               : compile_policy_set(b, &own, &l->part.arena, false, &set))
                 sets[count++] = set;
         }
     }

@@ -124,22 +124,19 @@ static bool is_only_for_its_hosts(const struct listener *l, const struct extensi
 static void fill_rules(struct compiler *b, const struct local_service *s, struct listener *l,
                        struct multimap_list own, bool by_server_name, struct authorizer *to)
 {
-    struct object **const all = b->authorizations;
-    const size_t count = b->authorization_count;
+    struct object **naming = ARENA_ARRAY(&b->tmp, own.count, struct object *);
+    struct service_policies policies;
 
-    b->authorizations = ARENA_ARRAY(&b->tmp, own.count, struct object *);
-    b->authorization_count = own.count;
     for (size_t i = 0; i < own.count; i++)
-        b->authorizations[i] = own.items[i];
+        naming[i] = own.items[i];
+    policies = compile_service_policies(b, s, naming, own.count);
     for (unsigned i = 0; i < 4; i++) {
         struct policy_set set = {.action = POLICY_CUSTOM, .is_dry_run = i & 1, .is_tcp = i & 2};
 
         if (listener_may_carry(l, set.is_tcp) &&
-            compile_policy_set(b, s, &l->part.arena, to->name, by_server_name, &set))
+            compile_policy_set(b, &policies, &l->part.arena, by_server_name, &set))
             to->rules[to->rule_count++] = set;
     }
-    b->authorizations = all;
-    b->authorization_count = count;
 }
 
 void compile_authorizers(struct compiler *b, const struct local_service *s, struct listener *l)

@@ -15,6 +15,7 @@
 #include "mesh/compile/host_index.h"
 #include "mesh/compile/inputs.h"
 #include "mesh/format/findings.h"
+#include "mesh/kinds/object.h"
 #include "mesh/schema/model.h"
 #include "mesh/snapshot/snapshot.h"
 
@@ -522,12 +523,21 @@ struct pattern compile_text_pattern(struct str s); /* "a", "a*", "*a" or "*"; sh
 /* Does this value of a policy in the namespace `ns` match the identity? */
 bool compile_names_caller(struct compiler *b, struct str ns, enum attribute a, struct str value,
                           struct str identity);
-/* Collect the rules of the workload's policies that have the set's action and, for CUSTOM, name the
- * provider. Returns false if there is no such policy. That differs from an ALLOW set without rules,
- * which denies everything. With `by_server_name`, a TCP connection matches the hosts of a rule only
- * by its server name, and not always. */
-bool compile_policy_set(struct compiler *b, const struct local_service *s, struct arena *a,
-                        struct str provider, bool by_server_name, struct policy_set *set);
+
+struct service_policies {
+    const struct local_service *service;
+    struct object_list list;
+};
+
+/* Select the policies that apply to the port of a service. */
+struct service_policies compile_service_policies(struct compiler *b, const struct local_service *s,
+                                                 struct object *const *from, size_t count);
+/* Collect the rules of the policies that have the set's action. Returns false if there is no such
+ * policy. That differs from an ALLOW set without rules, which denies everything. With
+ * `by_server_name`, a TCP connection matches the hosts of a rule only by its server name, and not
+ * always. */
+bool compile_policy_set(struct compiler *b, const struct service_policies *own, struct arena *a,
+                        bool by_server_name, struct policy_set *set);
 
 /* ---- common_rules.c: what listeners with the same documents share ---- */
 
