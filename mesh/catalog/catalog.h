@@ -62,11 +62,13 @@ struct viewer {
     bool wants_selectors;  /* selectors.h */
 };
 
-/* What a subscription to `s` would add for the host's callers, without Credentials. Returns false if
- * they do not see the service. */
+/* Call `fn` for the services from the index `first` on, until it returns false. It gets what a
+ * subscription would add for the host's callers, without Credentials, or NULL if they do not see the
+ * service. */
 struct view_cache;
-bool catalog_view_reserve(const struct catalog *all, const struct viewer *v,
-                          struct view_cache *cache, const struct service *s, struct resources *out);
+typedef bool catalog_reserve_fn(void *arg, const struct service *s, const struct resources *set);
+void catalog_view_reserve(const struct catalog *all, const struct viewer *v,
+                          struct view_cache *cache, size_t first, catalog_reserve_fn *fn, void *arg);
 
 /* All resources of that agent (sync.h). A subscription brings the service's endpoints, the
  * VirtualServices and DestinationRules that concern it, and the same for every destination these

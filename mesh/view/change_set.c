@@ -51,7 +51,7 @@ void change_set_clear(struct change_set *t)
 {
     map_done(&t->names);
     map_done(&t->announced);
-    t->all = false;
+    t->all = t->affects_reserves = false;
 }
 
 void change_set_add(struct change_set *t, enum view_name kind, struct str a, struct str b)
@@ -369,11 +369,20 @@ static void mark_published(struct change_set *t, const struct catalog *c, const 
     }
 }
 
+/* A reserve has what callers need. Delegates name no gateway, and so count as for the mesh. */
+static bool may_be_in_reserve(const struct object *o)
+{
+    if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
+        return virtual_service_is_for_mesh(o->spec);
+    return catalog_policy_target(o) ? refusals_are_in(o) : o->meta.kind->id != KIND_CREDENTIAL;
+}
+
 static void mark_object(struct change_set *t, const struct catalog *c, const struct object *o)
 {
     const struct virtual_service *vs = o->spec;
     const struct policy_target *target = catalog_policy_target(o);
 
+    t->affects_reserves |= may_be_in_reserve(o);
     mark_selector(t, c, o);
     mark_published(t, c, o);
     if (refusals_are_in(o))

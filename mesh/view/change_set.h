@@ -39,6 +39,7 @@ struct change_set {
     /* Host classes that differ only in their list of services. Hosts that call one of these
      * services are also found by `names`, so the others can be told later. */
     struct map announced;
+    bool affects_reserves; /* of catalog_view_reserve(); `all` implies it */
 };
 
 void change_set_clear(struct change_set *t); /* frees, too */

@@ -253,6 +253,7 @@ bool live_catalog_update(struct live_catalog *c, const struct catalog_input *in,
     arena_init(&a);
     object_change_find(c->objects, c->catalog.object_count, in->objects, in->object_count, &a,
                        &change);
+    touched->affects_reserves |= c->registrations.changes != NULL;
     done = !change_set_add_objects(touched, &c->catalog, &change) && c->built_bytes;
     if (done && changes_gateways(c, in, &change, &a)) {
         touched->all = true;

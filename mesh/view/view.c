@@ -717,20 +717,30 @@ void catalog_share_view(const struct catalog *all, const struct viewer *v, struc
     out->shared = shared_view_ref(view(&x)->view);
 }
 
-bool catalog_view_reserve(const struct catalog *all, const struct viewer *v,
-                          struct view_cache *cache, const struct service *s, struct resources *out)
+/* change_set.c knows which documents this never includes. */
+void catalog_view_reserve(const struct catalog *all, const struct viewer *v,
+                          struct view_cache *cache, size_t first, catalog_reserve_fn *fn, void *arg)
 {
-    struct view_builder x = {.all = all, .v = v, .cache = cache, .to.set = out, .is_reserve = true};
-    bool is_seen;
+    struct resources set;
+    struct view_builder x = {
+        .all = all, .v = v, .cache = cache, .to.set = &set, .is_reserve = true};
+    bool goes_on = true;
 
+    resources_init(&set);
     view_begin(&x);
     x.to.shared = host_class_find(&x)->view;
-    is_seen = view_sees(&x, s) && scope_sees(x.scope, s);
-    if (is_seen)
-        map_put(&x.wanted, s->key, &x);
-    put_wanted(&x);
+    for (size_t i = first; goes_on && i < all->service_count; i++) {
+        const struct service *s = all->services[i];
+        const bool is_seen = view_sees(&x, s) && scope_sees(x.scope, s);
+
+        if (is_seen)
+            map_put(&x.wanted, s->key, &x);
+        put_wanted(&x);
+        goes_on = fn(arg, s, is_seen ? &set : NULL);
+        map_done(&x.wanted);
+        resources_done(&set);
+    }
     view_end(&x);
-    return is_seen;
 }
 
 void catalog_view(const struct catalog *all, const struct viewer *v, struct resources *out)

@@ -38,7 +38,7 @@ struct reserves {
     struct task task;
     struct timer timer;
     struct publish_listener listener;
-    uint64_t publication;          /* counts them */
+    uint64_t publication;          /* counts those that may change a reserve */
     struct list_node current, due; /* of sessions */
     struct session *sending;
     size_t next;      /* the index in the catalog of its next service */

@@ -2,10 +2,10 @@
  * keeps on disk for a first call while no server answers (cmd/agent/state/reserve.h).
  *
  * An agent asks for the next reserve when it has received one. The request waits in `current` until
- * something is published, and then in `due` for its turn. One reserve is made at a time, a slice in
- * each turn of the loop, and all of them together keep to BYTES_PER_S. A small mesh therefore
- * follows each change at once, and a large one as fast as that rate permits. If the request has a
- * sketch of the agent's lines, only those that differ are sent. */
+ * a change for callers is published, and then in `due` for its turn. One reserve is made at a time,
+ * a slice in each turn of the loop, and all of them together keep to BYTES_PER_S. A small mesh
+ * therefore follows each change at once, and a large one as fast as that rate permits. If the
+ * request has a sketch of the agent's lines, only those that differ are sent. */
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/xxh64.h"
@@ -23,29 +23,37 @@
 #define SLICE_SERVICES 256u
 #define SKETCH_BYTES   (16u << 10) /* more than any has */
 
+struct slice {
+    struct reserves *all;
+    size_t services_end, bytes_end;
+};
+
 /* As in the agent's file: the key, a blank and the resources. */
-static void add_line(struct session *x, const struct viewer *v, const struct service *s,
-                     struct buf *lines)
+static void add_line(struct buf *lines, const struct service *s, const struct resources *set)
 {
-    struct publish *p = x->server->publish;
     struct json_writer w = json_writer(lines);
     const struct map_entry *e;
-    struct resources set;
 
-    resources_init(&set);
-    if (catalog_view_reserve(publish_catalog(p), v, publish_views(p), s, &set)) {
-        buf_printf(lines, "%.*s ", STR_ARG(s->key));
-        json_object(&w, NULL);
-        for (size_t i = 0; (e = map_each(&set.by_key, &i));) {
-            const struct resource *r = e->value;
+    buf_printf(lines, "%.*s ", STR_ARG(s->key));
+    json_object(&w, NULL);
+    for (size_t i = 0; (e = map_each(&set->by_key, &i));) {
+        const struct resource *r = e->value;
 
-            json_key(&w, e->key);
-            json_raw(&w, NULL, (struct str){r->json, r->n});
-        }
-        json_end(&w);
-        buf_addc(lines, '\n');
+        json_key(&w, e->key);
+        json_raw(&w, NULL, (struct str){r->json, r->n});
     }
-    resources_done(&set);
+    json_end(&w);
+    buf_addc(lines, '\n');
+}
+
+static bool add_service(void *arg, const struct service *s, const struct resources *set)
+{
+    const struct slice *slice = arg;
+    struct reserves *all = slice->all;
+
+    if (set)
+        add_line(&all->lines, s, set);
+    return ++all->next < slice->services_end && all->lines.n < slice->bytes_end;
 }
 
 static bool find_difference(struct str sketch, struct str lines, struct sketch_difference *out)
@@ -105,11 +113,11 @@ static void make_slice(struct reserves *all, struct session *x)
 {
     const struct catalog *c = publish_catalog(x->server->publish);
     const struct viewer v = session_viewer(x);
-    size_t end = MIN(c->service_count, all->next + SLICE_SERVICES), before = all->lines.n;
+    const size_t before = all->lines.n;
+    struct slice slice = {all, all->next + SLICE_SERVICES, before + SLICE_BYTES};
     int64_t now_ms = loop_now_ms(x->server->loop);
 
-    while (all->next < end && all->lines.n - before < SLICE_BYTES)
-        add_line(x, &v, c->services[all->next++], &all->lines);
+    catalog_view_reserve(c, &v, publish_views(x->server->publish), all->next, add_service, &slice);
     all->paid_ms = MAX(all->paid_ms, now_ms - BURST_MS) + 1 +
                    (int64_t)((all->lines.n - before) * 1000 / BYTES_PER_S);
     if (all->next < c->service_count)
@@ -144,8 +152,8 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
 {
     struct reserves *all = arg;
 
-    (void)touched;
-    (void)is_check;
+    if (!is_check && !touched->all && !touched->affects_reserves)
+        return;
     all->publication++;
     while (!list_is_empty(&all->current)) {
         struct list_node *request = all->current.next;

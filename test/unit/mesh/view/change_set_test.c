@@ -4,6 +4,7 @@
 #include "mesh/view/live_catalog.h"
 
 #include "mesh/base/random.h"
+#include "mesh/base/xxh64.h"
 #include "mesh/catalog/parts.h"
 #include "test/unit/fixtures/catalog_world.h"
 
@@ -148,6 +149,7 @@ struct agent {
     bool is_touched;  /* since then */
     bool is_found;    /* among the readers, by the last change */
     struct view_reader reader;
+    uint64_t reserve; /* a sum of it */
 };
 
 struct run {
@@ -465,6 +467,48 @@ TEST(an_unaffected_agent_keeps_its_view)
     CHECK(r.added > STEPS / 100 && r.removed > STEPS / 100);
     change_set_clear(&touched);
     CHECK(r.spared > STEPS * AGENTS / 4);
+    end(&r);
+}
+
+static bool add_to_sum(void *arg, const struct service *s, const struct resources *set)
+{
+    uint64_t *total = arg;
+    struct resource_sum sum = {0};
+
+    if (set) {
+        resource_sum_add_all(&sum, set);
+        *total += xxh64(s->key, sum.words[0]);
+    }
+    return true;
+}
+
+TEST(a_reserve_changes_only_if_the_change_set_says_so)
+{
+    static struct run r = {.state = 23};
+    static struct change_set touched;
+
+    begin(&r);
+    for (unsigned step = 0; step < STEPS / 2; step++) {
+        struct object *objects[COUNT(forms)];
+        const bool have_hosts_changed = change_some(&r);
+        struct world w;
+
+        fill(&r, &w, objects);
+        change_set_clear(&touched);
+        take(&r, &w.in, have_hosts_changed, &touched);
+        for (struct agent *a = r.agents; a < r.agents + AGENTS; a++) {
+            uint64_t sum = 0;
+
+            catalog_view_reserve(&r.current.catalog, &a->viewer, r.current.views, 0, add_to_sum,
+                                 &sum);
+            CHECK(sum == a->reserve || touched.all || touched.affects_reserves);
+            a->reserve = sum;
+        }
+        r.spared += !change_set_is_empty(&touched) && !touched.all && !touched.affects_reserves;
+        world_done(&w);
+    }
+    change_set_clear(&touched);
+    CHECK(r.spared > STEPS / 100);
     end(&r);
 }
 
