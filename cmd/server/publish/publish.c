@@ -188,6 +188,15 @@ size_t publish_registered(struct publish *p, struct arena *a, struct registered 
     return n;
 }
 
+size_t publish_catalog_rows(struct publish *p, struct arena *a, const struct registered **out)
+{
+    struct catalog_input all;
+
+    registrations_all(&p->current.registrations, &(struct catalog_input){0}, a, &all);
+    *out = all.registered;
+    return all.registered_count;
+}
+
 static void note_host(void *arg, struct str id)
 {
     struct publish *p = arg;

@@ -71,6 +71,8 @@ bool publish_lacks_addresses(const struct publish *p);
 size_t publish_registered(struct publish *p, struct arena *a, struct registered **out);
 size_t publish_offered(struct publish *p, struct str host_id, struct arena *a,
                        struct registered **out);
+/* The first of these as of the catalog, which reads nothing from the store. */
+size_t publish_catalog_rows(struct publish *p, struct arena *a, const struct registered **out);
 /* The decoded documents of the head, published or not, as they were applied. */
 struct object *const *publish_objects(struct publish *p, size_t *count);
 /* The same as hosts get them: those of the Kubernetes Gateway API are replaced by derived ones. */

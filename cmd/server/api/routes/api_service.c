@@ -330,7 +330,9 @@ void api_get_service(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
-    d.mesh = mesh_of(c->server, &c->arena);
+    d.mesh.catalog = publish_catalog(c->server->publish);
+    d.mesh.registered_count =
+        publish_catalog_rows(c->server->publish, &c->arena, &d.mesh.registered);
     if (!access_find_service(&d.mesh, c->params[0], c->params[1], &c->arena, &d.of)) {
         const struct missing_service missing = {
             .arena = &c->arena,
