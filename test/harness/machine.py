@@ -141,9 +141,18 @@ def remove_group(path):
     return True
 
 
+def report_cpu(group: pathlib.Path) -> None:
+    """A machine's processes end with its namespace, so their time is in no parent's. See test/run/scheduler.py."""
+    if (file := os.environ.get("JOB_CPU_FILE")) and (group / "cpu.stat").exists():
+        words = (group / "cpu.stat").read_text().split()
+        with open(file, "a") as out:
+            print(int(words[words.index("usage_usec") + 1]) / 1e6, file=out)
+
+
 def remove_groups(tag):
     for top in CGROUPS:
         for group in top.glob(f"wt-{tag}-*"):
+            report_cpu(group)
             wait_until(f"{group} is empty", lambda group=group: remove_group(group))
 
 

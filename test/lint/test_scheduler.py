@@ -61,6 +61,11 @@ def test_a_build_runs_beside_a_test_at_the_lowest_priority(tmp_path, monkeypatch
     assert test.output.split() == ["19", str(os.nice(0))]
 
 
+def test_the_time_that_a_job_reports_counts_as_its_own(tmp_path):
+    run(tmp_path, job := job_of("idle", 'cd /; echo 100 >>"$JOB_CPU_FILE"; echo 20.5 >>"$JOB_CPU_FILE"'))
+    assert 120.5 <= job.cpu_seconds < 130
+
+
 @pytest.mark.parametrize("action", ["exit 0", ""])
 def test_a_job_that_hangs_is_ended_and_fails(tmp_path, monkeypatch, action):
     monkeypatch.setattr(scheduler, "HUNG_SECONDS", 0.1)

@@ -26,6 +26,7 @@ HUNG_SECONDS = 3 * 3600
 CLEANUP_SECONDS = 60
 POLL_SECONDS = 0.05
 LOWEST_PRIORITY = 19
+CPU_FILE = "JOB_CPU_FILE"  # a job appends the CPU seconds of processes for which it could not wait
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -83,8 +84,10 @@ class Process:
         self.job, self.began = job, time.monotonic()
         self.deadline, self.stopped_because = self.began + HUNG_SECONDS, ""
         log.parent.mkdir(parents=True, exist_ok=True)
+        self.cpu_file = log.with_suffix(".cpu").resolve()
+        self.cpu_file.write_text("")
         with log.open("w") as out:
-            argv, env = ["bash", "-c", job.command], env | job.variables
+            argv, env = ["bash", "-c", job.command], env | job.variables | {CPU_FILE: str(self.cpu_file)}
             self.child = subprocess.Popen(
                 argv, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out, preexec_fn=self.prepare
             )
@@ -119,6 +122,7 @@ class Process:
             return None
         self.child.returncode = code = os.waitstatus_to_exitcode(status)
         self.job.seconds, self.job.cpu_seconds = time.monotonic() - self.began, usage.ru_utime + usage.ru_stime
+        self.job.cpu_seconds += sum(map(float, self.cpu_file.read_text().split()))
         with self.log:
             self.log.seek(0)
             self.job.output = self.log.read().decode(errors="replace")
