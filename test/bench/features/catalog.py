@@ -4,7 +4,8 @@ import importlib
 
 from features.row import Row
 
-SUBJECTS = "api commands discovery changes services routes access filters transfers sidecar envoy grpc"
+SUBJECTS = """api commands discovery changes services routes access filters transfers sidecar
+    envoy grpc acme"""
 ROWS: list[Row] = [
     row for subject in SUBJECTS.split() for row in importlib.import_module(f"features.rows_{subject}").rows
 ]

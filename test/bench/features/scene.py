@@ -26,15 +26,16 @@ def expect(text: str, *parts: str) -> None:
 
 
 class Scene:
+    mesh_class: type[Mesh] = Mesh
     quiet_ms = 3  # a daemon has finished its work if it spends less than this in QUIET_SECONDS
 
     def __init__(self, stack: contextlib.ExitStack, seed: int, scale: int) -> None:
-        self.mesh = stack.enter_context(Mesh())
+        self.mesh = stack.enter_context(self.mesh_class())
         self.seed, self.scale, self.size = seed, scale, 0
         self.random = random.Random(seed)
         self.commands: list[Cost] = []
         self.undo = contextlib.ExitStack()  # what the current row has added
-        self.control: Host = self.mesh.server()
+        self.control: Host = self.mesh.control or self.mesh.server()
         self.build()
         self.undo.pop_all()
 
