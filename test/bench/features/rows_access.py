@@ -7,11 +7,13 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 from features.documents import DOMAIN, provider, rule, site
 from features.row import FLAT, Control, Job, Rows
+from features.rows_routes import nginx_sites
 from features.scene_edge import BACKEND, PASS, SITE, Edge, Load, paths
 from growth_shapes import EDGE, Spec, document, policy
 from jwt import encode
 
 PASSWORD, PASSWORD_HASH = "U*U", "$2y$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
+SESSION = Load(paths("/"), flags=(*Load.flags, "-H", "cookie: session=ann"))
 WITHOUT: Control[Edge] = Control("without", Edge.without_feature, is_peer=False)
 
 
@@ -97,6 +99,29 @@ def nginx_authorizer(e: Edge) -> Job:
     return e.nginx(Load(paths("/asked/")), f"location / {{ auth_request /ask; {PASS} }} location = /ask {{ {PASS} }}")
 
 
+def logins(e: Edge) -> Job:
+    """As `weft publish --login` writes it for each site. The backend stands for oauth2-proxy."""
+
+    def with_login(name: str) -> str:
+        host = f"{name}.{DOMAIN}"
+        one = rule(hosts=[host, f"{host}:*"], ports=["443"]) | {"when": [{"key": "connection.sni", "values": [host]}]}
+        return policy(f"{name}-login", EDGE, "CUSTOM", [one], provider={"name": "own"})
+
+    check = {"service": BACKEND, "port": 80, "pathPrefix": "/check", "includeRequestHeadersInCheck": ["cookie"]}
+    text = provider(envoyExtAuthzHttp={**check, "headersToUpstreamOnAllow": ["x-auth-request-user"]})
+    text += with_login("www") + "".join(site(name, BACKEND) + with_login(name) for name in e.words(e.size))
+    job = guarded(e, text, SESSION, 401)
+    e.check("/", "status 200", "x-user: ann", cookie="session=ann")
+    return job
+
+
+def nginx_logins(e: Edge) -> Job:
+    locations = f"""location / {{ auth_request /check/; auth_request_set $user $upstream_http_x_auth_request_user;
+            proxy_set_header Connection ''; proxy_set_header x-auth-request-user $user; {PASS} }}
+        location = /check/ {{ {PASS} }}"""
+    return e.nginx(SESSION, locations, nginx_sites(e))
+
+
 def limits(e: Edge) -> Job:
     def limit(name: str, requests: int) -> str:
         rules = [{"name": name, "route": name, "requests": requests, "interval": "1h", "key": {"sourceIp": True}}]
@@ -120,4 +145,5 @@ add("gateway/jwt-users", FLAT, (300, "users"), lambda e: tokens(e, e.size, 1), W
 add("gateway/jwt-issuers", FLAT, (20, "issuers"), lambda e: tokens(e, 100, e.size), WITHOUT)
 add("gateway/passwords", FLAT, (100, "users"), passwords, WITHOUT)
 add("gateway/authorizer", FLAT, (20, "rules"), authorizer, Control("nginx", nginx_authorizer))
+add("gateway/login", FLAT, (50, "sites"), logins, Control("nginx", nginx_logins))
 add("gateway/rate-limits", FLAT, (50, "limits"), limits, WITHOUT)

@@ -4,7 +4,7 @@ import shutil
 
 from features.documents import DOMAIN, outside, site
 from features.row import FLAT, GROWS, SMALL_CHANGE, Control, Job, Rows
-from features.scene import expect
+from features.scene import Scene, expect
 from features.scene_estate import DOCUMENTS, HOSTS, REVISIONS, SERVICES, SITES, TOKENS, Estate
 from growth_shapes import EDGE, document, policy
 from mesh import binary, wait_until
@@ -109,7 +109,7 @@ def rotation(e: Estate) -> Job:
     return Job(work, e.daemons(), rounds=1)
 
 
-def join(e: Estate) -> Job:
+def join(e: Scene) -> Job:
     host, names = e.mesh.host("joining"), iter(e.words(Job.rounds))
 
     def work() -> None:

@@ -50,7 +50,10 @@ class Edge(Scene):
             80,
             f"""keepalive_requests 1000000; client_max_body_size 0; {self.certificate("ec")}
             server {{ listen 80; listen 443 ssl; add_header x-trace $http_traceparent;
+                add_header x-user $http_x_auth_request_user;
                 location / {{ return 200 ok; }} location /refuse/ {{ return 403; }}
+                location /check/ {{ if ($cookie_session = "") {{ return 401; }}
+                    add_header x-auth-request-user $cookie_session; return 200; }}
                 location /sink {{ proxy_pass http://127.0.0.1/; client_body_buffer_size 2m; }}
                 location /files/ {{ alias {self.backend.dir}/; default_type text/html; }} }}""",
         )
