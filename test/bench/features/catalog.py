@@ -5,7 +5,7 @@ import importlib
 from features.row import Row
 
 SUBJECTS = """api commands discovery changes services routes access filters transfers sidecar
-    envoy grpc acme gossip containers providers"""
+    networks envoy grpc acme gossip containers providers"""
 ROWS: list[Row] = [
     row for subject in SUBJECTS.split() for row in importlib.import_module(f"features.rows_{subject}").rows
 ]
