@@ -1,6 +1,9 @@
 """Calls through the agents of hosts."""
 
+import time
+
 import nginx
+import usage
 from features import clients
 from features.documents import allow_list, rule, strict
 from features.row import FLAT, GROWS, Job, Rows
@@ -9,9 +12,11 @@ from features.scene import Scene, expect
 from features.scene_estate import CONSUL_PORT
 from growth_shapes import HTTP_PORT, document, policy
 from mesh import Process
+from sites import must
 
 CLIENT = "cluster.local/ns/default/sa/client"
 REQUESTS, CONNECTIONS = 2000, 200
+VERDICT_SECONDS = 2.2  # for which an agent keeps what the firewall says of a call
 WEB_SERVER = """keepalive_requests 1000000; client_body_buffer_size 1m;
     server { listen 8080; listen 8081; location / { return 200 ok; }
         location /sink { proxy_pass http://127.0.0.1:8080/; } }"""
@@ -79,6 +84,22 @@ def transfer(p: Pair) -> Job:
     return Job(lambda: clients.load(p.client, ["http://web:8080/sink"], 40, *flags), [p.client.agent, p.web.agent], 40)
 
 
+def firewall(p: Pair) -> Job:
+    """A rule among those of another program blocks `web`. The next round deletes it."""
+    block = f"OUTPUT -d {p.web.ip4} -m conntrack --ctstate NEW -j REJECT"
+    changes = iter([("-A", 403), ("-D", 200)])
+
+    def work() -> None:
+        flag, status = next(changes)
+        must(p.client.run(f"iptables-nft {flag} {block}"))
+        time.sleep(VERDICT_SECONDS)
+        p.mesh.wait_service(p.client, "http://web:8080/", good=lambda answer: answer.status == status)
+
+    usage.add_rules(p.client, p.size, "iptables-nft", "OUTPUT")
+    p.undo.callback(p.client.run, "iptables-nft -F OUTPUT")
+    return Job(work, [p.client.agent], rounds=2)
+
+
 rows = Rows(Pair)
 add = rows.add
 add("sidecar/callers-http", FLAT, (100, "policies"), lambda p: callers(p, "web", 8080, REQUESTS, 8))
@@ -88,4 +109,5 @@ add("sidecar/outside-request", FLAT, (200, "hosts"), lambda p: outside_hosts(p, 
 add("sidecar/outside-connection", FLAT, (200, "hosts"), lambda p: outside_hosts(p, CONNECTIONS, CONNECTIONS))
 add("sidecar/idle-connections", FLAT, (30, "connections"), idle_connections)
 add("sidecar/upload", GROWS, (90, "KB"), transfer)
+add("change/firewall-rule", GROWS, (200, "rules"), firewall)
 add("consul/register-many", GROWS, (10, "services"), lambda p: register(p, p.client, p.size))
