@@ -8,7 +8,7 @@ from mesh import Failed, Host, ip, wait_until
 
 HOSTS: Size = (3, "hosts")
 ZONE = "eu-west/a"
-PROBE_SECONDS = 2
+PROBE_SECONDS = 5  # an agent has other work at this interval, of which each round must have the same
 WATCHED = 2  # agents whose time counts
 
 
@@ -29,7 +29,7 @@ class Zone(Scene):
 
 
 def probes(z: Zone) -> Job:
-    """For each second. Few agents count at both sizes, so that the cheapest round lacks their other periodic work."""
+    """For each second. The same number of agents counts at both sizes, so that both have the same noise."""
     agents = [host.agent for host in z.hosts[:WATCHED]]
 
     def work() -> None:
@@ -37,7 +37,7 @@ def probes(z: Zone) -> Job:
         if any("does not answer its neighbours" in agent.text() for agent in agents):
             raise Failed("a live host counts as dead")
 
-    return Job(work, agents, WATCHED * PROBE_SECONDS, z.wait_all_alive, rounds=4)
+    return Job(work, agents, WATCHED * PROBE_SECONDS, z.wait_all_alive, rounds=2)
 
 
 def failure(z: Zone) -> Job:
