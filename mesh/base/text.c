@@ -7,8 +7,12 @@
 #include "mesh/base/arena.h"
 #include "mesh/base/random.h"
 
-static const char base64_letters[] =
-    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+#define BASE64_GROUPS ((size_t)64) /* are appended to a buffer at once */
+
+/* The second alphabet is that for URLs. */
+static const char *const base64_letters[] = {
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/",
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"};
 
 void hex_encode(struct buf *out, const void *bytes, size_t n)
 {
@@ -64,30 +68,31 @@ void percent_decode(struct str s, struct buf *out)
     }
 }
 
-static char base64_letter(unsigned v, bool url)
-{
-    if (url && v == 62)
-        return '-';
-    if (url && v == 63)
-        return '_';
-    return base64_letters[v];
-}
-
 static void encode64(struct buf *out, const uint8_t *p, size_t n, bool url)
 {
+    const char *letters = base64_letters[url];
+    char text[BASE64_GROUPS * 4];
+    size_t at = 0;
+
     for (size_t i = 0; i < n; i += 3) {
-        size_t have = MIN(n - i, 3);
+        const size_t have = MIN(n - i, 3);
         unsigned v = (unsigned)p[i] << 16;
-        char four[4];
 
         if (have > 1)
             v |= (unsigned)p[i + 1] << 8;
         if (have > 2)
             v |= p[i + 2];
-        for (unsigned k = 0; k < 4; k++)
-            four[k] = k <= have ? base64_letter(v >> (18 - 6 * k) & 63, url) : '=';
-        buf_add(out, (struct str){four, url ? have + 1 : 4});
+        text[at] = letters[v >> 18];
+        text[at + 1] = letters[v >> 12 & 63];
+        text[at + 2] = (char)(have > 1 ? letters[v >> 6 & 63] : '=');
+        text[at + 3] = (char)(have > 2 ? letters[v & 63] : '=');
+        at += url ? have + 1 : 4;
+        if (at == sizeof(text) || i + 3 >= n) {
+            buf_add(out, (struct str){text, at});
+            at = 0;
+        }
     }
+    explicit_bzero(text, sizeof(text)); /* it may be a key */
 }
 
 void base64_encode(struct buf *out, struct str bytes)
@@ -102,17 +107,20 @@ void base64url_encode(struct buf *out, const void *bytes, size_t n)
     encode64(out, bytes, n, true);
 }
 
+/* Returns -1 for what is no letter of this alphabet. */
 static int base64_value(char c, bool url)
 {
-    if (c >= 'A' && c <= 'Z')
-        return c - 'A';
-    if (c >= 'a' && c <= 'z')
-        return c - 'a' + 26;
-    if (c >= '0' && c <= '9')
-        return c - '0' + 52;
-    if (c == (url ? '-' : '+'))
-        return 62;
-    return c == (url ? '_' : '/') ? 63 : -1;
+    /* clang-format off */
+    static const uint8_t values[UINT8_MAX + 1] = {
+        ['A'] = 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25,
+        ['a'] = 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51,
+        ['0'] = 52, 53, 54, 55, 56, 57, 58, 59, 60, 61,
+        ['+'] = 62, ['-'] = 62, ['/'] = 63, ['_'] = 63,
+    };
+    /* clang-format on */
+    const uint8_t value = values[(uint8_t)c];
+
+    return base64_letters[url][value] == c ? value : -1;
 }
 
 /* Up to four letters into up to three bytes. The bits behind the last byte must be 0, so that one
@@ -140,9 +148,31 @@ static size_t decode_group(struct str four, bool url, uint8_t out[3])
     return n;
 }
 
-bool base64_decode(struct str s, struct buf *out)
+/* The letters, without padding, must give exactly `n` bytes. */
+static bool decode64(struct str s, bool url, uint8_t *out, size_t n)
 {
     uint8_t three[3];
+    size_t at = 0;
+
+    if (s.n % 4 == 1 || s.n * 6 / 8 != n)
+        return false;
+    for (; s.n - at >= 4; at += 4, out += 3) {
+        if (decode_group((struct str){s.p + at, 4}, url, out) == 0)
+            return false;
+    }
+    if (at == s.n)
+        return true;
+    if (decode_group(str_sub(s, at, 4), url, three) == 0)
+        return false;
+    memcpy(out, three, n % 3);
+    return true;
+}
+
+bool base64_decode(struct str s, struct buf *out)
+{
+    const size_t most = BASE64_GROUPS * 4;
+    char bytes[BASE64_GROUPS * 3];
+    bool is_valid = true;
 
     if (s.n % 4)
         return false;
@@ -150,34 +180,21 @@ bool base64_decode(struct str s, struct buf *out)
         s.n -= 2;
     else if (str_ends(s, STR("=")))
         s.n -= 1;
-    for (size_t i = 0; i < s.n; i += 4) {
-        size_t n = decode_group(str_sub(s, i, 4), false, three);
-        char bytes[3];
+    for (size_t i = 0; is_valid && i < s.n; i += most) {
+        const struct str part = str_sub(s, i, most);
+        const size_t n = part.n * 6 / 8;
 
-        if (n == 0)
-            return false;
-        memcpy(bytes, three, sizeof(bytes));
-        buf_add(out, (struct str){bytes, n});
+        is_valid = decode64(part, false, (uint8_t *)bytes, n);
+        if (is_valid)
+            buf_add(out, (struct str){bytes, n});
     }
-    return !out->failed;
+    explicit_bzero(bytes, sizeof(bytes)); /* it may be a key */
+    return is_valid && !out->failed;
 }
 
 bool base64url_decode(struct str s, uint8_t *out, size_t n)
 {
-    uint8_t three[3];
-    size_t at = 0;
-
-    if (s.n % 4 == 1 || s.n * 6 / 8 != n)
-        return false;
-    for (size_t i = 0; i < s.n; i += 4) {
-        size_t got = decode_group(str_sub(s, i, 4), true, three);
-
-        if (got == 0)
-            return false;
-        memcpy(out + at, three, got);
-        at += got;
-    }
-    return at == n;
+    return decode64(s, true, out, n);
 }
 
 bool base64url_decode_arena(struct str s, struct arena *a, struct str *out)

@@ -1,5 +1,7 @@
 #include "test/test.h"
 
+#include <ctype.h>
+
 #include "mesh/base/hash.h"
 #include "mesh/base/random.h"
 #include "mesh/base/text.h"
@@ -84,6 +86,48 @@ TEST(loose_base64_is_refused)
     }
     buf_init(&b, 2);
     CHECK(!base64_decode(STR("Zm9v"), &b)); /* no room */
+    buf_done(&b);
+}
+
+TEST(base64_returns_any_bytes_at_every_length)
+{
+    uint8_t bytes[600], back[sizeof(bytes)];
+    struct buf text, plain;
+
+    for (size_t i = 0; i < sizeof(bytes); i++)
+        bytes[i] = (uint8_t)(i * 167 + i / 256);
+    buf_init(&text, 2 * sizeof(bytes));
+    buf_init(&plain, 2 * sizeof(bytes));
+    for (size_t n = 0; n <= sizeof(bytes); n++) {
+        const struct str want = {(const char *)bytes, n};
+
+        buf_clear(&text);
+        buf_clear(&plain);
+        base64_encode(&text, want);
+        CHECK_INT(text.n, (n + 2) / 3 * 4);
+        CHECK(base64_decode(buf_str(&text), &plain) && str_eq(buf_str(&plain), want));
+        buf_clear(&text);
+        base64url_encode(&text, bytes, n);
+        CHECK(base64url_decode(buf_str(&text), back, n) && memcmp(back, bytes, n) == 0);
+    }
+    buf_done(&text);
+    buf_done(&plain);
+}
+
+TEST(base64_takes_only_the_letters_of_its_alphabet)
+{
+    uint8_t bytes[3];
+    struct buf b;
+
+    buf_init(&b, 1024);
+    for (int c = 0; c <= UINT8_MAX; c++) {
+        const char text[] = {'A', (char)c, 'A', 'A'};
+        const struct str four = {text, sizeof(text)};
+        const bool is_common = c < 128 && isalnum(c);
+
+        CHECK_INT(base64_decode(four, &b), is_common || c == '+' || c == '/');
+        CHECK_INT(base64url_decode(four, bytes, 3), is_common || c == '-' || c == '_');
+    }
     buf_done(&b);
 }
 
