@@ -40,7 +40,7 @@ static int fail(struct err *err, const char *verb, const char *path)
 
 static int read_all(int fd, const char *path, struct buf *out, struct err *err)
 {
-    size_t chunk_bytes = 64u << 10;
+    size_t chunk_bytes = 8u << 10; /* it is wiped, and most files are small */
     char *chunk = mem_alloc(chunk_bytes);
     int result = 0;
 
