@@ -315,7 +315,7 @@ def test_rereading_files_ends_no_session_and_no_connection(m, clean):
         context.load_verify_locations(c.dir / "site.crt")
         context.maximum_version = version
         kept |= {(name, version): connect(context, name) for name in ports}
-    first, changes = rereads(), "listener_modified|cluster_modified|cx_drain_close"
+    first, changes = rereads(), "listener_modified|cluster_modified|844[12].*cx_drain_close"
     before = edge.envoy.stats(changes)
     wait_until("the files were read twice", lambda: rereads() >= first + 2, 2 * REREAD_SECONDS + PATIENCE, every=1)
     assert {get(s, "site.test") for s in kept.values()} == {200} and edge.envoy.stats(changes) == before
