@@ -56,6 +56,7 @@ static void set_kind(struct store *s, bool is_copy)
     struct err ignored;
 
     s->is_copy = is_copy;
+    s->alone_seq = s->seq;
     replica_attach(s, NULL);
     if (is_copy)
         (void)set_waiting_for_disk(s, false, &ignored); /* else it is only slower */

@@ -78,6 +78,7 @@ struct store {
     struct store_role role;
     struct list_node observers;
     bool is_copy;
+    int64_t alone_seq;
     struct store_engine *engine; /* of a copy; may be NULL */
     struct store_watch *watches; /* in order of opening */
     struct batch *queue, **queue_end;

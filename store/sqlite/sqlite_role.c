@@ -8,6 +8,11 @@ bool store_is_shared(const struct store *s)
     return s->is_copy;
 }
 
+int64_t store_alone_seq(const struct store *s)
+{
+    return s->alone_seq;
+}
+
 bool store_is_writer(const struct store *s)
 {
     return s->role.is_writer;

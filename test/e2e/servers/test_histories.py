@@ -148,7 +148,7 @@ class Trial:
 
     def check_processes(self):
         for host in self.agents:
-            if not host.agent.alive() or "database is older" in host.agent.text():
+            if not host.agent.alive() or "may be behind its hosts" in host.agent.text():
                 self.found.append((6, f"the agent of {host.name} has ended, or has met a server with another history"))
         for server in self.servers:
             if code := server.process.stop():

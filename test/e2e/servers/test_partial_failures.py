@@ -80,7 +80,7 @@ def test_an_agent_leaves_a_server_from_before_the_move_to_etcd(mesh):
     wait_until("it knows its place", lambda: "storeSeq" in (host.state / "agent/stamp.json").read_text())
     confine(servers, host, first)
     go_back()
-    wait_until("it meets the old server", lambda: "database is older" in host.agent.text())
+    wait_until("it meets the old server again and again", lambda: host.agent.text().count("has older state") >= 5)
     assert host.run("nft", "delete", "table", "inet", "confined").returncode == 0
     wait_change(servers[1], DENY_ALL)
     wait_until("it has the policy", lambda: row(servers[1], host).get("inSync") and host.status()["revision"] > 0)

@@ -4,6 +4,7 @@
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/problems.h"
+#include "store/sqlite/replica.h"
 #include "test/unit/fixtures/server_world.h"
 
 #define QUIET_MS 2000 /* longer than any debounce */
@@ -529,6 +530,45 @@ TEST(what_a_host_cannot_prove_holds_back_the_rules_until_one_agreement)
         client_close(&c);
         server_close(&m);
     }
+}
+
+/* As after a move back from etcd. A restart has the same effect on the numbers. */
+static void go_on_alone(struct server_world *m)
+{
+    CHECK_INT(replica_enter(m->state.store, STR("etcd"), STR("1"), &m->w.err), 0);
+    CHECK_INT(replica_leave(m->state.store, &m->w.err), 0);
+}
+
+static bool holds_for(struct server_world *m, struct str host, int64_t etcd_seq)
+{
+    struct client c;
+
+    say_hello(m, &c, host,
+              arena_printf(&m->w.arena, "\"storeSeq\":%lld,\"epoch\":\"%s\"", (long long)etcd_seq,
+                           store_epoch(m->state.store)));
+    server_pass(m, QUIET_MS);
+    client_close(&c);
+    server_pass(m, QUIET_MS);
+    return hold_is_on(&m->state);
+}
+
+TEST(a_file_from_before_the_move_to_etcd_does_not_catch_up_by_its_own_writes)
+{
+    struct server_world m;
+    struct str host;
+    int64_t seq;
+
+    server_open(&m);
+    host = server_add_host(&m, "one", "web");
+    go_on_alone(&m);
+    seq = store_seq(m.state.store);
+    CHECK(!holds_for(&m, host, seq));
+    (void)server_add_host(&m, "two", "db");
+    CHECK(store_seq(m.state.store) > seq);
+    CHECK(holds_for(&m, host, seq + 1));
+    go_on_alone(&m);
+    CHECK(holds_for(&m, host, seq + 1));
+    server_close(&m);
 }
 
 TEST(an_agent_gets_the_stamp_of_a_revision_that_does_not_concern_it)
