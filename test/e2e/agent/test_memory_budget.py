@@ -178,10 +178,10 @@ def handshakes(w, count, name):
     with pytest.raises(ssl.SSLWantReadError):
         ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="door").do_handshake()
     text = hello.read()
-    crowd = [w.connect(name) for _ in range(count)]
-    crowd[0].sendall(text)
-    assert crowd[0].recv(1) == b"\x16"  # a ServerHello, not an alert
-    for s in crowd[1:]:
+    first = w.connect(name)
+    first.sendall(text)
+    assert first.recv(1) == b"\x16"  # a ServerHello, not an alert
+    for s in [w.connect(name) for _ in range(count - 1)]:
         with contextlib.suppress(OSError):
             s.sendall(text)
     wait_until("they have been reset or timed out", lambda: w.shop.metric("weft_connections") < 100)
