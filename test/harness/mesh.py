@@ -281,7 +281,9 @@ class Process:
 
     def own_text(self) -> str:
         """The log since this process started."""
-        return self.log.read_bytes()[self.log_start :].decode(errors="replace")
+        with self.log.open("rb") as log:
+            log.seek(self.log_start)
+            return log.read().decode(errors="replace")
 
 
 class Host:
