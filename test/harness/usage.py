@@ -58,7 +58,10 @@ def read(path: pathlib.Path | str) -> str:
 
 
 def tasks(pid: int) -> list[pathlib.Path]:
-    return list(pathlib.Path(f"/proc/{pid}/task").glob("*"))
+    try:
+        return list(pathlib.Path(f"/proc/{pid}/task").iterdir())
+    except (FileNotFoundError, ProcessLookupError):  # the process has ended
+        return []
 
 
 def family(pid: int) -> list[int]:
