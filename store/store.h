@@ -157,7 +157,7 @@ int store_erase_past(struct store *s, int64_t seq, struct err *err);
 /* ---------------------------------------------------------- several servers */
 
 bool store_is_shared(const struct store *s); /* etcd holds the truth; false with one server */
-/* The seq at which the file was opened, or has since ceased to be a copy of etcd. */
+/* Of a store that is not shared: no transaction after this one has come from etcd. */
 int64_t store_alone_seq(const struct store *s);
 /* May this server commit? Always with one server. A server that becomes the writer has first
  * heard, through its watchers, every transaction of the former writer. */

@@ -1,4 +1,5 @@
-/* A copy is a database whose table meta has the rows "source" and "position". */
+/* A copy is a database whose table meta has the rows "source" and "position". Any other gets
+ * the row "alone" with its first own transaction: see store_alone_seq(). */
 #include "store/sqlite/sqlite_parts.h"
 
 #include <string.h>
@@ -42,7 +43,7 @@ int replica_read(struct store *s, struct arena *a, struct str *source, struct st
 
 int db_forget_source(sqlite3 *db, struct err *err)
 {
-    return db_exec(db, "DELETE FROM meta WHERE name IN ('source', 'position')", err);
+    return db_exec(db, "DELETE FROM meta WHERE name IN ('source', 'position', 'alone')", err);
 }
 
 /* What a copy loses with the power it gets again, so it need not wait for the disk. */
@@ -56,7 +57,6 @@ static void set_kind(struct store *s, bool is_copy)
     struct err ignored;
 
     s->is_copy = is_copy;
-    s->alone_seq = s->seq;
     replica_attach(s, NULL);
     if (is_copy)
         (void)set_waiting_for_disk(s, false, &ignored); /* else it is only slower */
@@ -69,7 +69,8 @@ int db_load_kind(struct store *s, struct err *err)
     if (db_pragma(s->db, "SELECT count(*) FROM meta WHERE name = 'source'", &sources, NULL, 0, err))
         return -1;
     set_kind(s, sources > 0);
-    return 0;
+    return db_pragma(s->db, "SELECT min(value) FROM meta WHERE name IN ('alone', 'seq')",
+                     &s->alone_seq, NULL, 0, err);
 }
 
 int replica_enter(struct store *s, struct str source, struct str position, struct err *err)
@@ -89,6 +90,7 @@ int replica_leave(struct store *s, struct err *err)
 {
     if (set_waiting_for_disk(s, true, err) || db_forget_source(s->db, err))
         return -1;
+    s->alone_seq = s->seq;
     set_kind(s, false);
     return 0;
 }

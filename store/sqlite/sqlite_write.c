@@ -198,6 +198,8 @@ int db_end(struct change *c, int rc, struct err *err)
 
     if (rc == 0 && c->touched) {
         rc = db_meta_set(s, "seq", c->seq, err);
+        if (rc == 0 && !s->is_copy && s->seq == s->alone_seq)
+            rc = db_meta_set(s, "alone", s->alone_seq, err);
         if (rc == 0 && (c->forgets_log || c->seq % TRIM_EVERY == 0)) {
             int64_t keep = c->forgets_log ? 0 : STORE_LOG_KEEP;
             int64_t upto = MIN(c->seq - keep, db_replay_floor(s) - 1);

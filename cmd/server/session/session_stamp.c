@@ -233,27 +233,15 @@ static int is_in_history(const struct server_state *s, const struct stamp *stamp
     return 0;
 }
 
-/* Has the host seen transactions of etcd that this file lacks? The file's own transactions use the
- * same numbers, so they do not count. After a restart they do, and the stored verdict holds. */
-static bool has_later_etcd(const struct session *x)
-{
-    const struct hold *h = &x->server->sessions->hold;
-    bool has = x->hello.store_seq > store_alone_seq(x->server->store);
-
-    for (size_t i = 0; !has && x->hello.store_seq > 0 && i < h->row_count; i++)
-        has = h->rows[i].reason == HOLD_MOVED && str_eq(h->rows[i].host, str_from(x->host_id));
-    return has;
-}
-
 /* A file from before a restore or the move to etcd may have every revision so far, but another
- * database may get the next ones. */
+ * database may get the next ones. Its own transactions use the same numbers as those of etcd. */
 static bool has_moved_on(const struct session *x, const struct node *hello)
 {
     const struct store *store = x->server->store;
     struct str left = node_text(hello, "left"), epoch;
 
     if (strcmp(x->hello.epoch, store_epoch(store)) == 0)
-        return !store_is_shared(store) && has_later_etcd(x);
+        return !store_is_shared(store) && x->hello.store_seq > store_alone_seq(store);
     while (str_cut(&left, ',', &epoch)) {
         if (str_eq(epoch, str_from(store_epoch(store))))
             return true;

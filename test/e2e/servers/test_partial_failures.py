@@ -1,6 +1,7 @@
 """Several servers when one fails by half, when etcd is slow, and behind a load balancer."""
 
 import concurrent.futures
+import json
 import pathlib
 import re
 
@@ -85,6 +86,30 @@ def test_an_agent_leaves_a_server_from_before_the_move_to_etcd(mesh):
     wait_change(servers[1], DENY_ALL)
     wait_until("it has the policy", lambda: row(servers[1], host).get("inSync") and host.status()["revision"] > 0)
     wait_problem(servers[1], "server s1 runs without etcd")
+
+
+@long
+def test_a_server_from_before_the_move_stays_behind_after_many_writes_and_a_restart(mesh):
+    first = Servers.start_first(mesh)
+    host = mesh.host("web").join()
+    go_back = first.snapshot()
+    servers = Servers(mesh, 2, first=first)
+    stamp = host.state / "agent/stamp.json"
+    wait_until("it knows both", lambda: len(host.status()["link"]["servers"]) == 2)
+    wait_until("it knows its place", lambda: "storeSeq" in stamp.read_text())
+    confine(servers, host, first)
+    host.agent.kill()
+    go_back()
+    wait_until("the old server answers", lambda: first.api("GET", "/v1/status")[0] == 200)
+    for _ in range(json.loads(stamp.read_text())["storeSeq"]):
+        assert first.weft("token", "create", "--service", "other").returncode == 0
+    first.stop()
+    first.start(ready=False)
+    host.start_agent()
+    wait_until("it leaves the old server", lambda: "has older state" in host.agent.own_text())
+    assert host.run("nft", "delete", "table", "inet", "confined").returncode == 0
+    wait_change(servers[1], DENY_ALL)
+    wait_until("it has the policy", lambda: row(servers[1], host).get("inSync") and host.status()["revision"] > 0)
 
 
 @long

@@ -532,7 +532,7 @@ TEST(what_a_host_cannot_prove_holds_back_the_rules_until_one_agreement)
     }
 }
 
-/* As after a move back from etcd. A restart has the same effect on the numbers. */
+/* As after a move back from etcd. */
 static void go_on_alone(struct server_world *m)
 {
     CHECK_INT(replica_enter(m->state.store, STR("etcd"), STR("1"), &m->w.err), 0);
@@ -566,7 +566,6 @@ TEST(a_file_from_before_the_move_to_etcd_does_not_catch_up_by_its_own_writes)
     (void)server_add_host(&m, "two", "db");
     CHECK(store_seq(m.state.store) > seq);
     CHECK(holds_for(&m, host, seq + 1));
-    go_on_alone(&m);
     CHECK(holds_for(&m, host, seq + 1));
     server_close(&m);
 }
