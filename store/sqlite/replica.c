@@ -77,7 +77,7 @@ int replica_enter(struct store *s, struct str source, struct str position, struc
 {
     if (set_waiting_for_disk(s, true, err) || db_begin(s, err))
         return -1;
-    if (set_bytes(s, "source", source, true, err) ||
+    if (db_forget_source(s->db, err) || set_bytes(s, "source", source, true, err) ||
         set_bytes(s, "position", position, false, err) || db_run(s, db_stmt(s, SQL_COMMIT), err)) {
         db_rollback(s);
         return -1;

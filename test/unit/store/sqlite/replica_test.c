@@ -33,3 +33,17 @@ TEST(own_transactions_never_count_as_those_of_etcd)
     CHECK_INT(alone_seq_after_restart(&w), 9);
     world_close(&w);
 }
+
+/* An earlier release that moves back does not remove the number. */
+TEST(a_copy_forgets_where_its_own_transactions_began)
+{
+    struct world w = world_open();
+
+    (void)world_put(&w, "/a", "1");
+    OK(replica_enter(w.store, STR("etcd"), STR("1"), &w.err));
+    store_close(w.store);
+    w.store = store_open(w.path, &w.err);
+    CHECK(w.store != NULL);
+    CHECK_INT(store_alone_seq(w.store), 1);
+    world_close(&w);
+}
