@@ -15,7 +15,7 @@ struct summary {
     struct map newer, awaited, uncompared, connected; /* names of hosts */
     struct map changes, openings;
     const struct hold_row *newest;
-    bool awaits_any, is_cut, lacks_documents;
+    bool awaits_any, is_cut, lacks_documents, has_moved;
 };
 
 static void add_sentences(struct summary *m, struct map *to, const struct node *list)
@@ -40,6 +40,7 @@ static void add_row(struct summary *m, const struct server_state *s, const struc
         return;
     }
     map_put(&m->newer, name, m);
+    m->has_moved |= row->reason == HOLD_MOVED;
     m->lacks_documents |= hold_lacks_documents(&s->sessions->hold, row);
     if (row->reason == HOLD_PROVEN && (!m->newest || row->at_ms > m->newest->at_ms))
         m->newest = row;
@@ -143,6 +144,15 @@ static const char *other_step(const struct summary *m)
     return m->lacks_documents ? "apply the missing documents, " : "";
 }
 
+/* Equal documents do not show that no other database goes on. */
+static const char *remedy(const struct summary *m)
+{
+    return m->has_moved ? "hosts have used a later database, after a move or a restore. If that "
+                          "still runs, stop this server. Otherwise apply any missing documents, "
+                          "then run weft agree"
+                        : "apply the missing documents, or give them up with weft agree";
+}
+
 /* Empty unless revocations are missing. */
 static struct str describe_revocations(const struct hold *h, const struct summary *m,
                                        struct arena *a)
@@ -179,8 +189,7 @@ void hold_write_cause(const struct server_state *s, struct json_writer *w)
                                 "has lost, then run weft agree",
                                 other_step(&m))
              : hold_refusal(s)
-                 ? STR("the server is behind its hosts; apply the missing documents, or give them "
-                       "up with weft agree")
+                 ? arena_printf(&a, "the server is behind its hosts; %s", remedy(&m))
                  : arena_printf(&a,
                                 "the server waits for a report of %.*s; start the agent "
                                 "there, or go on with weft agree",
@@ -296,9 +305,9 @@ static void raise_cause(struct hold *h, const struct summary *m, struct arena *a
     else if (m->newer.count > 0)
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
                       "the server is behind, so no host gets its rules. Newer ones%.*s are on "
-                      "%.*s: apply the missing documents, or give them up with weft agree",
+                      "%.*s: %s",
                       STR_ARG(describe_newest(m, a)),
-                      STR_ARG(join(&m->newer, NAMES_SHOWN, ", ", a)));
+                      STR_ARG(join(&m->newer, NAMES_SHOWN, ", ", a)), remedy(m));
     else if (m->awaited.count > 0 || m->awaits_any)
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
                       "the server may be behind, so no host gets its rules. It waits for "

@@ -107,6 +107,7 @@ def test_a_server_from_before_the_move_stays_behind_after_many_writes_and_a_rest
     first.start(ready=False)
     host.start_agent()
     wait_until("it leaves the old server", lambda: "has older state" in host.agent.own_text())
+    wait_problem(first, "If that still runs, stop this server. Otherwise apply any missing documents, then run")
     assert host.run("nft", "delete", "table", "inet", "confined").returncode == 0
     wait_change(servers[1], DENY_ALL)
     wait_until("it has the policy", lambda: row(servers[1], host).get("inSync") and host.status()["revision"] > 0)
