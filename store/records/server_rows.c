@@ -56,36 +56,21 @@ int server_row_list(struct store *s, struct arena *a, struct server_row **rows, 
     return 0;
 }
 
-static struct str epoch_path(struct arena *a, struct str epoch)
-{
-    return arena_printf(a, "/former-epoch/%.*s", STR_ARG(epoch));
-}
-
-struct str server_rows_term(const struct store *s, struct str id, int64_t enlisted_ms,
-                            struct arena *a)
-{
-    return arena_printf(a, "%s-%.*s-%lld", store_epoch(s), STR_ARG(id), (long long)enlisted_ms);
-}
-
 int server_rows_clear(struct store *s, struct err *err)
 {
-    struct server_row *rows;
     struct store_txn t;
-    size_t count;
     int rc;
 
     store_txn_init(&t);
-    rc = server_row_list(s, &t.arena, &rows, &count, err);
-    for (size_t i = 0; rc == 0 && i < count; i++) {
-        const struct str term = server_rows_term(s, rows[i].id, rows[i].enlisted_ms, &t.arena);
-
-        if (!rows[i].is_removed)
-            store_txn_put(&t, epoch_path(&t.arena, term), STR("{}"));
-    }
     store_txn_delete_prefix(&t, STR(SERVER_ROWS_PREFIX));
-    rc = rc ? rc : ledger_write_txn(s, &t, NULL, err);
+    rc = ledger_write_txn(s, &t, NULL, err);
     store_txn_done(&t);
     return rc;
+}
+
+static struct str epoch_path(struct arena *a, struct str epoch)
+{
+    return arena_printf(a, "/former-epoch/%.*s", STR_ARG(epoch));
 }
 
 int server_rows_supersede(struct store *s, struct str epoch, struct err *err)

@@ -31,10 +31,6 @@ int server_row_put(struct store *s, const struct server_row *row, const struct l
                    struct err *err) MUST_USE;
 int server_row_list(struct store *s, struct arena *a, struct server_row **rows, size_t *count,
                     struct err *err) MUST_USE;
-/* Names the time for which a server is one of several. A later move to etcd gives it another. */
-struct str server_rows_term(const struct store *s, struct str id, int64_t enlisted_ms,
-                            struct arena *a);
-/* The terms of the servers are then superseded, as an epoch can be. */
 int server_rows_clear(struct store *s, struct err *err) MUST_USE;
 
 int server_rows_supersede(struct store *s, struct str epoch, struct err *err) MUST_USE;

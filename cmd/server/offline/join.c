@@ -23,7 +23,6 @@
 #include "cmd/server/offline/ownership.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/offline/replacement.h"
-#include "cmd/server/peers/peers.h"
 #include "cmd/server/state/mesh_settings.h"
 #include "cmd/server/storage/member_checks.h"
 #include "cmd/server/storage/storage.h"
@@ -290,8 +289,7 @@ static int put_away_state(struct joining *j, struct err *err)
                                         SERVER_DATABASE "-shm",
                                         STORAGE_KEY_FILE,
                                         SERVER_CA,
-                                        SERVER_ETCD,
-                                        PEERS_MARK_FILE};
+                                        SERVER_ETCD};
     const char *state = j->settings.state_dir;
     struct buf ini;
     int rc = 0;

@@ -77,15 +77,13 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
                       STR_ARG(other ? other->name : id));
 }
 
-/* The first round names no term, since etcd has more to say about a move that has just happened. */
 static void try_address(struct peer *x, struct str address)
 {
-    const struct store *store = x->peers->server->store;
-    struct http_field fields[] = {{STR(PEERS_EPOCH_FIELD), str_from(store_epoch(store))},
-                                  {STR(PEERS_TERM_FIELD), STR_NONE}};
+    struct http_field epoch = {STR(PEERS_EPOCH_FIELD),
+                               str_from(store_epoch(x->peers->server->store))};
     struct fetch_request r = {.tls = x->peers->dial_tls,
-                              .fields = fields,
-                              .field_count = x->advertised.bad_rounds > 0 ? COUNT(fields) : 1,
+                              .fields = &epoch,
+                              .field_count = 1,
                               .path = STR("/healthz"),
                               .host = STR("weft-server"),
                               .answer_max = ANSWER_BYTES,
@@ -93,7 +91,6 @@ static void try_address(struct peer *x, struct str address)
     struct arena a;
 
     arena_init(&a);
-    fields[1].value = server_rows_term(store, x->server.id, x->server.enlisted_ms, &a);
     r.server.name = arena_str(&a, address).p;
     r.expect_uris = peers_identity(x->peers, &a);
     x->advertised.fetch = fetch_start(x->peers->server->loop, &r, on_answer, x);

@@ -31,8 +31,6 @@
 
 #define PEERS_ID_FIELD    "weft-server-id" /* of the response to /healthz, on etcd */
 #define PEERS_EPOCH_FIELD "weft-epoch"     /* of a request of another server */
-#define PEERS_TERM_FIELD  "weft-term"      /* likewise: the term of the server that it calls */
-#define PEERS_MARK_FILE   "superseded"     /* in the state folder; it has the epoch */
 
 struct peer_call;
 struct problems;
@@ -90,7 +88,7 @@ const struct peer_server *peers_find(const struct peers *p, struct str id);
 size_t peers_addresses(const struct peers *p, struct str host_id, struct str *out, size_t max);
 bool peers_reach_writer(const struct peers *p); /* this server is the writer, or is linked to it */
 bool peers_is_removed(const struct peers *p);   /* by weft server remove */
-/* Fail with ERR_MISSING if the mesh was recovered, restored or moved without this server. */
+/* Fail with ERR_MISSING if the mesh was recovered or restored without this server. */
 int peers_check_superseded(const struct peers *p, struct err *err) MUST_USE;
 /* Add a field to the response if the caller is such a server. */
 void peers_tell_superseded(const struct server_state *s, struct serve_request *r);

@@ -5,9 +5,6 @@
  * taken the place of that epoch says so in its response. The caller notes that in a file and stops,
  * and does not start again while it has that epoch. The new servers call nobody, so a restore on a
  * machine that the others do not know has no effect on them.
- *
- * A move to SQLite keeps the epoch, and the other servers learn of it through etcd. Those that come
- * back from snapshots do not, so they also name the term (server_rows.h) of the server they miss.
  */
 #include "cmd/server/peers/peers_parts.h"
 #include "mesh/os/file.h"
@@ -16,17 +13,15 @@
 #include "proxy/rpc/serve.h"
 
 #define FIELD      "weft-supersedes"
+#define MARK_FILE  "superseded" /* in the state folder; it has the epoch */
 #define MARK_BYTES 256u
 
 void peers_tell_superseded(const struct server_state *s, struct serve_request *r)
 {
-    struct str epoch, term;
+    struct str epoch;
 
-    if (!http_get(r->head, STR(PEERS_EPOCH_FIELD), &epoch))
-        return;
-    if (server_rows_is_superseded(s->store, epoch) ||
-        (http_get(r->head, STR(PEERS_TERM_FIELD), &term) &&
-         server_rows_is_superseded(s->store, term)))
+    if (http_get(r->head, STR(PEERS_EPOCH_FIELD), &epoch) &&
+        server_rows_is_superseded(s->store, epoch))
         serve_header(r, FIELD, epoch);
 }
 
@@ -41,7 +36,7 @@ void superseded_take_answer(struct peer *x, const struct fetch_answer *answer)
         !str_eq(epoch, str_from(store_epoch(s->store))))
         return;
     arena_init(&a);
-    if (file_write(server_path(&a, s->settings.state_dir, PEERS_MARK_FILE), epoch, 0600, &err))
+    if (file_write(server_path(&a, s->settings.state_dir, MARK_FILE), epoch, 0600, &err))
         log_warn("this server would start again, although it is superseded: %s", err.text);
     arena_done(&a);
     x->peers->is_superseded = true;
@@ -73,12 +68,12 @@ int peers_check_superseded(const struct peers *p, struct err *err)
     if (!store_is_shared(s->store))
         return 0;
     arena_init(&a);
-    path = server_path(&a, s->settings.state_dir, PEERS_MARK_FILE);
+    path = server_path(&a, s->settings.state_dir, MARK_FILE);
     if (p->is_superseded || is_marked(path, store_epoch(s->store)))
         rc = err_set(err, ERR_MISSING,
-                     "the mesh was moved, recovered or restored on another server, without this "
-                     "one: to add it again, run weft server join TOKEN --replace --start. To go on "
-                     "with the former servers instead, stop the new ones, and delete %s",
+                     "the mesh was recovered or restored on another server, without this one: to "
+                     "add it again, run weft server join TOKEN --replace --start. To go on with "
+                     "the former servers instead, stop the new ones, and delete %s",
                      path);
     arena_done(&a);
     return rc;

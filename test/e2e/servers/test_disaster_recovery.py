@@ -3,7 +3,6 @@
 import json
 import shutil
 import signal
-import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor, TimeoutError
 
@@ -199,29 +198,6 @@ def test_a_former_server_stops_after_a_restore_unless_that_was_forced(mesh, is_d
         (second.host.state / "superseded").unlink()
         second.start()
     wait_until("it goes on", lambda: apply(second, "later").returncode == 0, every=0.3)
-
-
-def test_a_server_from_before_the_move_back_stops_and_can_join_again(mesh):
-    first, second = servers = Servers(mesh, 2)
-    second.stop()
-    servers.etcd.snapshot(snapshot := mesh.dir / "snapshot")
-    assert servers.writer() is first
-    assert first.weft("server", "move", "--to", "sqlite").returncode == 0
-    servers.etcd.restore(snapshot)
-    assert second.start(ready=False).process.popen.wait(60) == 7
-    assert "was moved, recovered or restored on another server" in second.process.own_text()
-
-    servers.etcd.move(first.host, "--prefix", "/again")
-    flags = ("--replace", "--advertise", second.address, "--name", second.name)
-    done = second.weft("server", "join", servers.token(), *flags)
-    assert done.returncode == 0, done.stderr
-    second.start()
-    wait_until("it takes changes", lambda: apply(second, "later").returncode == 0, every=0.3)
-    first.block(LINK_PORT)  # the other then names its new term
-    with pytest.raises(subprocess.TimeoutExpired):
-        second.process.popen.wait(25)
-    first.unblock()
-    servers.wait_linked()
 
 
 def test_with_etcd_a_token_waits_for_the_hosts_after_a_start_unless_another_server_has_run_on(mesh):

@@ -148,9 +148,9 @@ void api_servers_problems(const struct api *api, const struct peer_query *peer_q
         else if (condition == SERVER_DOWN && x->runs_alone)
             problems_add(
                 p, PROBLEM_SERVER_DOWN,
-                "server %.*s runs without etcd, as from a snapshot of before the move, and "
-                "has old state: stop it, run weft server remove %.*s here, empty its state "
-                "folder, and add it with weft server join",
+                "server %.*s runs without etcd. If the mesh was moved to sqlite there, stop the "
+                "servers that use etcd. If it is a snapshot of before the move to etcd, stop it, "
+                "run weft server remove %.*s here, and add it with weft server join --replace",
                 STR_ARG(x->name), STR_ARG(x->name));
         else if (condition == SERVER_DOWN)
             problems_add(p, PROBLEM_SERVER_DOWN,
