@@ -10,6 +10,7 @@
 
 #include "cmd/agent/certs/recovery.h"
 #include "cmd/agent/config/settings.h"
+#include "cmd/agent/link/stamp.h"
 #include "cmd/agent/state/clock.h"
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
@@ -241,6 +242,72 @@ static int write_file(const struct join *j, const char *name, struct str text, s
     return file_write(path, text, 0644, err);
 }
 
+static struct str pin_text(struct join *j)
+{
+    return arena_hex(&j->arena, j->token.pin, sizeof(j->token.pin));
+}
+
+static bool trusts_root(struct join *j, const uint8_t pin[HASH_BYTES])
+{
+    struct cert_chain *roots = NULL, *pinned = NULL;
+    struct err ignored;
+    struct buf text;
+    bool trusts;
+
+    buf_init(&text, CERT_TEXT_MAX);
+    if (file_read(arena_printf(&j->arena, "%s/roots.pem", j->state_dir).p, &text, &ignored) == 0)
+        roots = cert_parse(buf_str(&text), &ignored);
+    if (roots)
+        pinned = cert_find_pin(roots, pin, &ignored);
+    trusts = pinned != NULL;
+    cert_free(pinned);
+    cert_free(roots);
+    buf_done(&text);
+    return trusts;
+}
+
+static bool trusts_any_root(struct join *j, const struct cert_chain *roots)
+{
+    struct cert_info info;
+    struct err ignored;
+
+    for (size_t i = 0; roots && i < cert_count(roots); i++) {
+        if (cert_describe(roots, i, &info, &ignored) == 0 && trusts_root(j, info.pin))
+            return true;
+    }
+    return false;
+}
+
+/* The token names a root that the host trusts, or the one by which it joined before a rotation. */
+static bool is_same_mesh(struct join *j)
+{
+    struct err ignored;
+    struct buf text;
+    bool is;
+
+    buf_init(&text, CERT_TEXT_MAX);
+    is = trusts_root(j, j->token.pin) ||
+         (file_read(arena_printf(&j->arena, "%s/" PIN_FILE, j->state_dir).p, &text, &ignored) == 0 &&
+          str_eq(buf_str(&text), pin_text(j)));
+    buf_done(&text);
+    return is;
+}
+
+/* The stamp is how a server learns that it has older rules than this host, so it outlasts a join of
+ * the same mesh. Another mesh would take it for a loss, also one under the same root. */
+static void carry_over_stamp(struct join *j, const struct node *answer)
+{
+    const char *trust_domain = j->before.trust_domain;
+    struct err ignored;
+    struct cert_chain *roots = cert_parse(node_text(answer, "roots"), &ignored);
+    const bool stays =
+        (is_same_mesh(j) || trusts_any_root(j, roots)) &&
+        (!trust_domain || str_eq(node_text(answer, "trustDomain"), str_from(trust_domain)));
+
+    cert_free(roots);
+    stamp_reset(j->state_dir, stays);
+}
+
 /* `servers`: where they are, separated by commas. */
 static int keep(struct join *j, const struct node *root, struct str servers, struct err *err)
 {
@@ -258,9 +325,8 @@ static int keep(struct join *j, const struct node *root, struct str servers, str
 
     (void)snprintf(path, sizeof(path), "%s/ejected.json", j->state_dir);
     (void)unlink(path); /* of another mesh, perhaps; the server tells of all again */
+    carry_over_stamp(j, root);
     (void)unlink(arena_printf(&j->arena, "%s/" PIN_FILE, j->state_dir).p);
-    /* The host may be returning to a mesh whose epoch it has left. */
-    (void)unlink(arena_printf(&j->arena, "%s/stamp.json", j->state_dir).p);
     while (m.server_count < AGENT_SERVERS_MAX && str_next(&servers, ',', &one))
         m.servers[m.server_count++] = str_dup(str_trim(one));
     if (!*m.host_id || m.server_count == 0 || node_text(root, "certificate").n == 0)
@@ -476,30 +542,6 @@ static const char *send_request(struct join *j, unsigned *status, struct buf *an
     return server;
 }
 
-static struct str pin_text(struct join *j)
-{
-    return arena_hex(&j->arena, j->token.pin, sizeof(j->token.pin));
-}
-
-static bool trusts_root(struct join *j, const uint8_t pin[HASH_BYTES])
-{
-    struct cert_chain *roots = NULL, *pinned = NULL;
-    struct err ignored;
-    struct buf text;
-    bool trusts;
-
-    buf_init(&text, CERT_TEXT_MAX);
-    if (file_read(arena_printf(&j->arena, "%s/roots.pem", j->state_dir).p, &text, &ignored) == 0)
-        roots = cert_parse(buf_str(&text), &ignored);
-    if (roots)
-        pinned = cert_find_pin(roots, pin, &ignored);
-    trusts = pinned != NULL;
-    cert_free(pinned);
-    cert_free(roots);
-    buf_done(&text);
-    return trusts;
-}
-
 static int join(struct join *j, struct err *err)
 {
     const char *server;
@@ -572,7 +614,6 @@ static int refuse_member(const struct join *j, const char *how, struct err *err)
 static bool has_left_roots(struct join *j, struct str answer)
 {
     struct cert_chain *roots = NULL;
-    struct cert_info info;
     struct err ignored;
     struct node *root;
     bool has_left;
@@ -580,26 +621,9 @@ static bool has_left_roots(struct join *j, struct str answer)
     if (!trusts_root(j, j->token.pin) &&
         json_read(arena_str(&j->arena, answer), &j->arena, &root, &ignored) == 0)
         roots = cert_parse(node_text(root, "roots"), &ignored);
-    has_left = roots != NULL;
-    for (size_t i = 0; has_left && i < cert_count(roots); i++)
-        has_left = cert_describe(roots, i, &info, &ignored) == 0 && !trusts_root(j, info.pin);
+    has_left = roots && !trusts_any_root(j, roots);
     cert_free(roots);
     return has_left;
-}
-
-/* The token names a root that the host trusts, or the one by which it joined before a rotation. */
-static bool is_same_mesh(struct join *j)
-{
-    struct err ignored;
-    struct buf text;
-    bool is;
-
-    buf_init(&text, CERT_TEXT_MAX);
-    is = trusts_root(j, j->token.pin) ||
-         (file_read(arena_printf(&j->arena, "%s/" PIN_FILE, j->state_dir).p, &text, &ignored) == 0 &&
-          str_eq(buf_str(&text), pin_text(j)));
-    buf_done(&text);
-    return is;
 }
 
 static int check_repeated(const struct args *a, struct join *j, struct err *err)

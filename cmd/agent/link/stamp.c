@@ -56,6 +56,21 @@ void stamp_retry(struct stamp *s)
     buf_done(&text);
 }
 
+void stamp_reset(const char *state_dir, bool keeps_stamp)
+{
+    struct state_dir *files = state_dir_new(state_dir);
+    struct stamp old = {0};
+
+    if (keeps_stamp)
+        stamp_load(&old, files);
+    if (old.text.n > 0)
+        stamp_retry(&(struct stamp){.files = files, .text = old.text, .is_unsaved = true});
+    else
+        state_file_remove(files, file.name);
+    stamp_done(&old);
+    state_dir_free(files);
+}
+
 void stamp_set(struct stamp *s, struct str text)
 {
     if (str_eq(text, s->text))

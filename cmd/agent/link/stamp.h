@@ -35,5 +35,8 @@ void stamp_retire_epoch(struct stamp *s, struct str epoch);
 bool stamp_is_retired_epoch(const struct stamp *s, struct str epoch);
 /* Set `has_stopped`, and save it if it has changed. */
 void stamp_set_stopped(struct stamp *s, bool has_stopped);
+/* For a host that joins: forget all that the state folder has but the stamp, because the host may
+ * be returning to an epoch that it has left. Without `keeps_stamp`, forget that too. */
+void stamp_reset(const char *state_dir, bool keeps_stamp);
 /* Repeat a save that has failed. */
 void stamp_retry(struct stamp *s);

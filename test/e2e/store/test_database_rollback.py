@@ -320,6 +320,37 @@ def test_a_restored_server_waits_for_a_host_that_is_away(m):
 
 
 @each_way
+def test_hosts_that_join_again_keep_their_rules(m, way):
+    hosts = m["web"], m["api"], m["shop"]
+    m.server_process.stop()
+    for host in hosts:
+        host.agent.stop()
+    go_back(m, way)
+    for i in range(2):  # the server's revision number passes that of the hosts
+        m.apply_raw(deny(f"other{i}", f"/other{i}"))
+    for host in hosts:
+        must(host.weft("join", m.token(), "--name", host.name, "--again"))
+    for host in hosts:
+        host.start_agent()
+    wait_says(m, "would open default/web:8080")
+    assert is_denied(m, "/secret")
+
+
+def test_a_host_from_another_mesh_holds_nothing_back():
+    with Mesh() as m:
+        m.server()
+        host = m.host("web").join()
+        m.apply(deny("secret", "/secret"))
+        host.agent.stop()
+        m.server_process.stop()
+        m.server("other")
+        must(host.weft("join", m.token(), "--name", "web", "--again"))
+        host.start_agent()
+        m.apply(deny("other", "/other"))
+        assert "behind" not in problems(m)
+
+
+@each_way
 def test_without_a_loss_no_step_is_needed(m, way):
     make_copies(m)
     go_back(m, way)
