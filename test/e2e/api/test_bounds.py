@@ -3,7 +3,7 @@
 The lists come from `weft schema` (test/harness/long_lists.py). Each daemon has 1 GiB. A document goes through a dry
 run, an apply and an agent that is a gateway, a service and a caller; then both daemons are restarted. Meanwhile the
 server must answer other requests. WEFT_SEED chooses some pairs, and the lists that get a restart and a dry run by a
-team; with CHECK_LONG, ten times as many.
+team; with CHECK_LONG, ten times as many. The other lists and the known products are long cases.
 """
 
 import itertools
@@ -83,7 +83,7 @@ def chosen(items, count):
 
 
 THOROUGH = chosen(SCHEMAS.lists, 10)
-GROUPS = [tuple(map(SCHEMAS.named, names.split())) for names in PRODUCTS] + chosen(all_pairs(), 10)
+LISTS = [found if found in THOROUGH else pytest.param(found, marks=pytest.mark.takes_long) for found in SCHEMAS.lists]
 
 
 def as_text(documents):
@@ -222,7 +222,7 @@ def apply_the_largest(m, lists, is_thorough):
 
 
 @pytest.mark.also_long
-@pytest.mark.parametrize("found", SCHEMAS.lists, ids=str)
+@pytest.mark.parametrize("found", LISTS, ids=str)
 def test_a_list(m, found):
     before = m.revision()
     m.write(SCHEMAS.documents({found: found.bound + 1}))
@@ -235,10 +235,15 @@ def test_a_list(m, found):
 
 
 @pytest.mark.also_long
-@pytest.mark.parametrize("lists", GROUPS, ids=lambda lists: "+".join(map(str, lists)))
+@pytest.mark.parametrize("lists", chosen(all_pairs(), 10), ids=lambda lists: "+".join(map(str, lists)))
 def test_lists_together(m, lists):
-    lengths = apply_the_largest(m, lists, is_thorough=True)
-    assert lengths or " ".join(map(str, lists)) not in PRODUCTS
+    apply_the_largest(m, lists, is_thorough=True)
+
+
+@pytest.mark.takes_long
+@pytest.mark.parametrize("names", PRODUCTS, ids=lambda names: names.replace(" ", "+"))
+def test_lists_that_multiply(m, names):
+    assert apply_the_largest(m, [SCHEMAS.named(name) for name in names.split()], is_thorough=True)
 
 
 def test_many_small_routes_at_many_listeners(m):
