@@ -411,7 +411,8 @@ static void check_repair(const struct flavour *f)
     static const char *const damages[] = {
         "iptables -t nat -F && ip6tables -t nat -F",
         "iptables -F",
-        "iptables -F && iptables -X && iptables -t nat -F && iptables -t nat -X",
+        /* -F and -X in one step, because a repair between them would fail the second. */
+        "printf '*filter\\nCOMMIT\\n*nat\\nCOMMIT\\n' | iptables-restore -w",
         "iptables -t nat -I PREROUTING -p tcp --dport 8080 -j ACCEPT", /* in front of us */
         "iptables -t nat -D WEFT_OUTPUT 1",
         "iptables -t mangle -F",
