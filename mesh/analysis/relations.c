@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "mesh/analysis/parts.h"
+#include "mesh/base/concat.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/lent_credential.h"
 #include "mesh/kinds/site.h"
@@ -11,7 +12,9 @@
 
 static struct str key_of(enum relation relation, struct str text, struct arena *a)
 {
-    return arena_lower(a, arena_printf(a, "%d %.*s", (int)relation, STR_ARG(text)));
+    const char number = (char)relation; /* below the letters */
+
+    return arena_lower(a, CONCAT(a, (struct str){&number, 1}, text));
 }
 
 /* ---- filing a document ---- */

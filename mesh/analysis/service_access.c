@@ -1,5 +1,6 @@
 #include "mesh/analysis/service_access.h"
 
+#include "mesh/base/concat.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/role.h"
@@ -8,7 +9,7 @@
 
 static struct str place_of(struct arena *a, struct str ns, struct str host_id, unsigned port)
 {
-    return arena_printf(a, "%.*s %.*s %u", STR_ARG(ns), STR_ARG(host_id), port);
+    return CONCAT(a, ns, STR(" "), host_id, (struct str){(const char *)&port, sizeof(port)});
 }
 
 static void find_instances(const struct access_mesh *m, struct arena *a, struct access_service *s)

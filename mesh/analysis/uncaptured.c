@@ -1,6 +1,7 @@
 /* Rules for calls that no agent sees, because their host has no service or entry. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/base/concat.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/protection.h"
 #include "mesh/kinds/service_entry.h"
@@ -52,7 +53,7 @@ static void compare_entries(struct world *w, struct multimap_list list, struct s
 static struct named find_named(struct world *w, struct str fqdn, struct str ns)
 {
     const struct multimap_list exact = multimap_get(&w->index->documented, fqdn);
-    const struct str own = arena_printf(&w->scratch, "*.svc.%.*s", STR_ARG(w->index->domain));
+    const struct str own = CONCAT(&w->scratch, STR("*.svc."), w->index->domain);
     struct named n = {0};
 
     if (str_has(fqdn, '*')) {

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "mesh/base/bounded.h"
+#include "mesh/base/concat.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/entitlement.h"
@@ -50,7 +51,7 @@ static enum gateway_reach reach_of(const struct catalog_input *in, const struct 
 
 static void believe(struct listing *l, struct str ns, struct str identity)
 {
-    map_put(&l->words, arena_printf(&l->arena, "%.*s=%.*s", STR_ARG(ns), STR_ARG(identity)), l);
+    map_put(&l->words, CONCAT(&l->arena, ns, STR("="), identity), l);
 }
 
 static void note_gateways(struct listing *l, const struct local_service *s, struct str identity)
@@ -64,8 +65,8 @@ static void note_gateways(struct listing *l, const struct local_service *s, stru
 
         if (!selects(o, s))
             continue;
-        key = arena_printf(a, "%.*s/%.*s", STR_ARG(o->meta.ns), STR_ARG(o->meta.name));
-        if (!map_put(&l->pairs, arena_printf(a, "%.*s %.*s", STR_ARG(key), STR_ARG(identity)), l))
+        key = CONCAT(a, o->meta.ns, STR("/"), o->meta.name);
+        if (!map_put(&l->pairs, CONCAT(a, key, STR(" "), identity), l))
             multimap_add(&l->by_gateway, key, arena_copy(a, &identity, sizeof(identity)));
     }
 }

@@ -2,7 +2,6 @@
  * name, workloads by service. */
 #include "mesh/catalog/parts.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,9 +20,17 @@
 /* Empty: no document may be called that. */
 static struct str object_key(char *text, unsigned kind, struct str ns, struct str name)
 {
-    int n = snprintf(text, KEY_MAX, "%u %.*s/%.*s", kind, STR_ARG(ns), STR_ARG(name));
+    const size_t bytes = ns.n + name.n + 2;
 
-    return n < (int)KEY_MAX ? (struct str){text, (size_t)n} : STR_NONE;
+    if (bytes > KEY_MAX)
+        return STR_NONE;
+    text[0] = (char)kind;
+    if (ns.n > 0)
+        memcpy(text + 1, ns.p, ns.n);
+    text[ns.n + 1] = '/';
+    if (name.n > 0)
+        memcpy(text + ns.n + 2, name.p, name.n);
+    return (struct str){text, bytes};
 }
 
 static void index_name(struct catalog *c, struct object *o, bool is_added)

@@ -1,7 +1,9 @@
 #include "mesh/kinds/credential.h"
 
+#include "mesh/base/concat.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/text.h"
 #include "mesh/expr/url.h"
 #include "mesh/format/pem.h"
 #include "mesh/kinds/check.h"
@@ -192,5 +194,5 @@ struct str credential_challenge_name(struct arena *a, struct str name)
     uint8_t h[HASH_BYTES];
 
     hash_sha256(name, h); /* `name` itself may be as long as a name can be */
-    return arena_printf(a, "acme-challenge-%02x%02x%02x%02x%02x%02x", h[0], h[1], h[2], h[3], h[4], h[5]);
+    return CONCAT(a, STR("acme-challenge-"), arena_hex(a, h, 6));
 }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/base/arena.h"
+#include "mesh/base/concat.h"
 #include "mesh/format/finding_codes.h"
 #include "mesh/kinds/kinds.h"
 
@@ -41,7 +42,7 @@ struct str object_label(struct arena *a, const struct object_meta *m)
         return str_from(m->kind->name);
     if (!m->kind->is_namespaced)
         return arena_printf(a, "%s %.*s", m->kind->name, STR_ARG(m->name));
-    return arena_printf(a, "%s %.*s/%.*s", m->kind->name, STR_ARG(m->ns), STR_ARG(m->name));
+    return CONCAT(a, str_from(m->kind->name), STR(" "), m->ns, STR("/"), m->name);
 }
 
 /* Return a hint about invisible characters, or about syntax that INI treats as part of the value.

@@ -1,5 +1,6 @@
 #include "mesh/kinds/site.h"
 
+#include "mesh/base/concat.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/schema/model.h"
@@ -79,7 +80,7 @@ bool site_is_default_rule(const struct http_rule *rule, uint16_t port)
 
 struct str site_policy_name(struct arena *a, struct str site, enum site_restriction which)
 {
-    return arena_printf(a, "%.*s-%s", STR_ARG(site), site_restriction_names[which]);
+    return CONCAT(a, site, STR("-"), str_from(site_restriction_names[which]));
 }
 
 uint16_t site_noted_port(struct str annotation, struct str fqdn)

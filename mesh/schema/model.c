@@ -1,5 +1,6 @@
 #include "mesh/schema/model.h"
 
+#include "mesh/base/concat.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/schema/instance_state.h"
 
@@ -54,7 +55,7 @@ struct str model_fqdn(struct arena *a, struct str host, struct str ns, struct st
         name.n--;
     if (name.n == 0 || str_has(host, '.') || str_has(name, '*') || addr_parse_ip(name, &ip))
         return name;
-    return arena_printf(a, "%.*s.%.*s.svc.%.*s", STR_ARG(name), STR_ARG(ns), STR_ARG(domain));
+    return CONCAT(a, name, STR("."), ns, STR(".svc."), domain);
 }
 
 struct str model_gateway_ref(struct arena *a, struct str ref, struct str ns)
@@ -73,12 +74,12 @@ struct str model_gateway_ref(struct arena *a, struct str ref, struct str ns)
         if (!str_cut(&rest, '.', &ns))
             ns = rest;
     }
-    return arena_printf(a, "%.*s/%.*s", STR_ARG(ns), STR_ARG(name));
+    return CONCAT(a, ns, STR("/"), name);
 }
 
 struct str model_service_key(struct arena *a, struct str ns, struct str fqdn)
 {
-    return arena_printf(a, "%.*s/%.*s", STR_ARG(ns), STR_ARG(fqdn));
+    return CONCAT(a, ns, STR("/"), fqdn);
 }
 
 uint16_t model_target(const struct local_service *s, uint16_t number, uint16_t target)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "mesh/base/array.h"
+#include "mesh/base/concat.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/listing.h"
 #include "mesh/catalog/parts.h"
@@ -63,8 +64,8 @@ static void put_text(struct view_out *x, struct str id, struct str key, uint64_t
 
 static struct str object_key(struct view_out *x, const struct object *o)
 {
-    return arena_printf(x->arena, "object/%s/%.*s/%.*s", o->meta.kind->name, STR_ARG(o->meta.ns),
-                        STR_ARG(o->meta.name));
+    return CONCAT(x->arena, STR("object/"), str_from(o->meta.kind->name), STR("/"), o->meta.ns,
+                  STR("/"), o->meta.name);
 }
 
 static void write_document(struct view_out *x, struct node *root)
@@ -144,15 +145,9 @@ void view_put_mesh_config(struct view_out *x, const struct object *o, const stru
     put_text(x, id, key, o->meta.revision);
 }
 
-/* Build "WHAT/KEY". This runs for every service at each change, so printf is avoided. */
 static struct str key_of(struct arena *a, struct str what, struct str key)
 {
-    char *text = arena_alloc(a, what.n + 1 + key.n);
-
-    memcpy(text, what.p, what.n);
-    text[what.n] = '/';
-    memcpy(text + what.n + 1, key.p, key.n);
-    return (struct str){text, what.n + 1 + key.n};
+    return CONCAT(a, what, STR("/"), key);
 }
 
 /* All callers of a host share the endpoints, so a private one must be exported to all of them. */
