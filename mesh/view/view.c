@@ -1,6 +1,7 @@
 /* Select what one agent may see of the mesh. Every name that is looked up is recorded
  * (change_set.h).
  */
+#include "mesh/base/concat.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/selectors.h"
@@ -116,7 +117,7 @@ static void put_credential(struct view_builder *x, struct str ns, struct str nam
     if (!name.n)
         return;
     put_one_credential(x, ns, name);
-    put_one_credential(x, ns, arena_printf(&x->arena, "%.*s-cacert", STR_ARG(name)));
+    put_one_credential(x, ns, CONCAT(&x->arena, name, STR("-cacert")));
 }
 
 static void put_policy_credentials(struct view_builder *x, const struct traffic_policy *p,
@@ -337,7 +338,7 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
         if (!gateway_reaches(gw, svc->ns) ||
             !entitlement_selects_gateway(svc, gw->meta.ns, selector))
             continue;
-        name = arena_printf(&x->arena, "%.*s/%.*s", STR_ARG(gw->meta.ns), STR_ARG(gw->meta.name));
+        name = CONCAT(&x->arena, gw->meta.ns, STR("/"), gw->meta.name);
         view_put_object(&x->to, gw);
         put_credentials(x, gw->spec, svc->ns);
         for (size_t k = 0; k < ((const struct gateway *)gw->spec)->servers_count; k++)
@@ -353,13 +354,19 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
     map_done(&bindings);
 }
 
+/* Return the host's services one by one, beginning with the one that a policy was found by. */
+static const struct local_service *own_service(const struct view_builder *x, size_t index)
+{
+    return &x->v->services[(x->current_service + index) % x->v->service_count];
+}
+
 static bool authenticates(const struct view_builder *x, const struct object *o)
 {
     const struct peer_authentication *p = o->spec;
     bool wanted = str_eq(o->meta.ns, x->all->root_namespace) && p->selector.labels.count == 0;
 
     for (size_t k = 0; !wanted && k < x->v->service_count; k++) {
-        const struct local_service *s = &x->v->services[k];
+        const struct local_service *s = own_service(x, k);
 
         wanted = str_eq(o->meta.ns, s->ns) && labels_match(&s->labels, &p->selector.labels);
     }
@@ -372,8 +379,8 @@ static bool is_for_own(const struct view_builder *x, const struct object *o,
     bool wanted = false;
 
     for (size_t k = 0; !wanted && k < x->v->service_count; k++)
-        wanted = catalog_is_for(x->all, o->meta.ns, target, &x->v->services[k]) ||
-                 selectors_may_guard(x->all, o, &x->v->services[k]);
+        wanted = catalog_is_for(x->all, o->meta.ns, target, own_service(x, k)) ||
+                 selectors_may_guard(x->all, o, own_service(x, k));
     return wanted;
 }
 
@@ -442,7 +449,7 @@ static bool is_entitled(const struct view_builder *x, const struct object *o,
     bool has = is_for_callers(x, o, target);
 
     for (size_t k = 0; !has && k < x->v->service_count; k++)
-        has = entitlement_has_policy(x->all, o->meta.ns, target, &x->v->services[k]);
+        has = entitlement_has_policy(x->all, o->meta.ns, target, own_service(x, k));
     return has;
 }
 
@@ -554,6 +561,7 @@ static void put_policies(struct view_builder *x)
     for (size_t i = 0; i < x->v->service_count; i++) {
         const struct local_service *s = &x->v->services[i];
 
+        x->current_service = i;
         put_attached(x, s->ns,
                      s->is_gateway ? labels_get(&s->labels, STR(GATEWAY_NAME_LABEL)) : s->name);
         if (s->port == 0)

@@ -22,6 +22,7 @@ struct view_builder {
     struct view_names *names; /* records the names that are looked up; may be NULL */
     struct map wanted;        /* service keys whose rules and endpoints go along */
     struct map providers;     /* names of the extension providers that the host uses */
+    size_t current_service;   /* of the host, whose policies are being collected */
     bool wants_listings;
     bool has_sites;  /* as a gateway; it needs the selectors of Services to tell versions */
     bool is_reserve; /* Credentials are left out */
