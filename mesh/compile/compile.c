@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/concat.h"
 #include "mesh/compile/own_headers.h"
 #include "mesh/catalog/root_trust.h"
 #include "mesh/compile/parts.h"
@@ -25,7 +26,7 @@
 
 struct str compile_join(struct arena *a, struct str ns, struct str name)
 {
-    return arena_printf(a, "%.*s/%.*s", STR_ARG(ns), STR_ARG(name));
+    return CONCAT(a, ns, STR("/"), name);
 }
 
 /* Room for one more in an array in `a`, which doubles. */
@@ -322,16 +323,16 @@ void for_each_hostname(struct compiler *b, const struct service *s, compile_form
 {
     struct arena *a = &b->tmp;
     struct str fqdn = arena_lower(a, s->fqdn), name = arena_lower(a, s->name);
-    struct str svc = arena_printf(a, "%.*s.%.*s.svc", STR_ARG(name), STR_ARG(s->ns));
+    struct str svc = CONCAT(a, name, STR("."), s->ns, STR(".svc"));
 
     fn(arg, fqdn);
-    if (!str_eq(fqdn, arena_printf(a, "%.*s.%.*s", STR_ARG(svc), STR_ARG(b->c->domain))))
+    if (!str_eq(fqdn, CONCAT(a, svc, STR("."), b->c->domain)))
         return; /* a ServiceEntry's host has no other names */
     fn(arg, svc);
     fn(arg, str_sub(svc, 0, svc.n - 4));
-    fn(arg, arena_printf(a, "%.*s.%.*s.mesh", STR_ARG(name), STR_ARG(s->ns)));
+    fn(arg, CONCAT(a, name, STR("."), s->ns, STR(".mesh")));
     if (map_get(&b->mesh_names, s->name) == s)
-        fn(arg, arena_printf(a, "%.*s.mesh", STR_ARG(name)));
+        fn(arg, CONCAT(a, name, STR(".mesh")));
     if (str_eq(s->ns, b->ns))
         fn(arg, name);
 }
@@ -462,7 +463,8 @@ static void fill_root(struct compiler *b)
     compile_tls_rules(b->mesh, s);
     compile_telemetry(b);
     compile_tracing(b);
-    compile_own_labels(b);
+    if (!b->root)
+        compile_own_labels(b);
 }
 
 static void find_common_inputs(struct compiler *b)
@@ -481,12 +483,14 @@ static void find_common_inputs(struct compiler *b)
 
 /* For callers who speak as the service `as`, what they call alone; NULL: for all others, with what this host serves. Not sealed. */
 static struct snapshot *build(const struct catalog *c, const struct self *self, const struct local_service *as,
-                              const struct snapshot *previous, struct findings *f)
+                              const struct snapshot *root, const struct snapshot *previous,
+                              struct findings *f)
 {
     struct snapshot *out;
     struct compiler b;
 
     compile_begin(&b, c, self, as, f);
+    b.root = root;
     if (!as) /* else all is compiled: snapshot_add_caller renames clusters */
         find_common_inputs(&b);
     if (previous)
@@ -546,7 +550,7 @@ static void add_caller(struct snapshot *out, const struct catalog *c, const stru
     struct findings more;
 
     findings_init(&more, f->arena);
-    snapshot_add_caller(out, previous, as->key.n ? as->key : STR("people"), &as->calls, build(c, self, as, NULL, &more));
+    snapshot_add_caller(out, previous, as->key.n ? as->key : STR("people"), &as->calls, build(c, self, as, out, NULL, &more));
     for (const struct finding *x = more.first; x; x = x->next) {
         if (!is_told(f, x))
             findings_take(f, x);
@@ -584,7 +588,7 @@ struct snapshot *compile(const struct catalog *c, const struct self *self,
                          const struct snapshot *previous, struct findings *f)
 {
     size_t errors = f->errors;
-    struct snapshot *out = build(c, self, NULL, previous, f);
+    struct snapshot *out = build(c, self, NULL, NULL, previous, f);
 
     if (f->errors > errors)
         return snapshot_unref(out);

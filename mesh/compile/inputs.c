@@ -1,6 +1,5 @@
 #include "mesh/compile/inputs.h"
 
-#include "mesh/base/hash.h"
 #include "mesh/schema/model.h"
 #include "mesh/snapshot/snapshot.h"
 
@@ -101,10 +100,6 @@ void inputs_unknown(struct inputs *in)
 
 uint64_t inputs_end(const struct inputs *in)
 {
-    uint8_t hash[HASH_BYTES];
-
-    if (in->is_unknown)
-        return 0;
-    hash_sha256(buf_str(&in->text), hash);
-    return hash_short(hash);
+    /* The key of this hash is secret, so nobody can choose two inputs with one digest. */
+    return in->is_unknown ? 0 : str_hash(buf_str(&in->text));
 }

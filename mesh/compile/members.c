@@ -189,12 +189,27 @@ static void add_routes(struct compiler *b, struct listener *l)
         keep_routes(l, all.items, all.count);
 }
 
+/* It is the same for all callers of the host. */
+static struct cluster *cluster_of_members(struct compiler *b)
+{
+    struct cluster *c;
+
+    if (b->root)
+        return part_ref(map_get(&b->root->by_cluster, STR(MEMBERS_CLUSTER)));
+    c = compile_new_cluster(b, STR(MEMBERS_CLUSTER), CLUSTER_ENDPOINTS);
+    c->protocol = APP_TCP;
+    c->balance = BALANCE_DIALLED;
+    c->tcp_idle_ms = 0; /* the called agent applies the idleTimeout of its service */
+    compile_name_service(c, STR("unknown"), STR(MEMBERS_CLUSTER), STR("unknown"));
+    c->endpoints = compile_member_endpoints(b->c, b->self);
+    return c;
+}
+
 void compile_members(struct compiler *b)
 {
     const struct addr nowhere = {0};
     struct tcp_filling t = {.b = b};
     bool has_members = b->c->members != NULL;
-    struct cluster *c;
 
     for (size_t i = 0; i < b->self->service_count; i++)
         has_members |= is_container(&b->self->services[i]);
@@ -207,11 +222,5 @@ void compile_members(struct compiler *b)
     compile_tcp_end(&t);
     add_routes(b, t.listener);
     snapshot_add_listener(b->out, t.listener);
-    c = compile_new_cluster(b, STR(MEMBERS_CLUSTER), CLUSTER_ENDPOINTS);
-    c->protocol = APP_TCP;
-    c->balance = BALANCE_DIALLED;
-    c->tcp_idle_ms = 0; /* the called agent applies the idleTimeout of its service */
-    compile_name_service(c, STR("unknown"), STR(MEMBERS_CLUSTER), STR("unknown"));
-    c->endpoints = compile_member_endpoints(b->c, b->self);
-    snapshot_add_cluster(b->out, c);
+    snapshot_add_cluster(b->out, cluster_of_members(b));
 }

@@ -100,6 +100,7 @@ struct compiler {
     const struct self *self;
     struct findings *f;
     struct snapshot *out;
+    const struct snapshot *root; /* that `out` is for one caller of; NULL: `out` is the root */
     struct inputs inputs;
     struct arena tmp;               /* everything that is not part of the result */
     const struct mesh_config *mesh; /* NULL: there is none */
