@@ -51,8 +51,11 @@ static struct object *object_new(const struct object *from, struct str key)
     struct object *o = mem_alloc(sizeof(*o) + f->kind.n + f->ns.n + f->name.n + f->object.n +
                                  f->file.n + f->ref.n + 6);
     char *at = (char *)(o + 1);
+    uint8_t hash[HASH_BYTES];
 
     *o = *from;
+    hash_sha256(f->object, hash);
+    memcpy(o->seen.digest, hash, sizeof(o->seen.digest));
     o->seen.kind = put_text(&at, f->kind);
     o->seen.ns = put_text(&at, f->ns);
     o->seen.name = put_text(&at, f->name);

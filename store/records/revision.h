@@ -39,6 +39,7 @@ struct revision_object {
     int64_t created_ms; /* creationTimestamp: first apply; kept across changes */
     int64_t revision;   /* resourceVersion: the commit that changed it last */
     struct str ref;     /* where its record is: TXID/INDEX */
+    uint8_t digest[16]; /* the start of the SHA-256 of `object`; only in the head */
 };
 
 struct revision_change {

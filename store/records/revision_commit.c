@@ -191,15 +191,15 @@ static int write_objects(struct commit *k, struct writer *w, struct err *err)
         if (!writes(k->results[i]))
             continue;
         *(k->results[i] == REVISION_CREATED ? &k->created : &k->changed) += 1;
-        o->seen = (struct revision_object){c->kind,
-                                           c->ns,
-                                           c->name,
-                                           c->object,
-                                           c->file,
-                                           c->line,
-                                           old ? old->seen.created_ms : k->audit->now_ms,
-                                           k->revision,
-                                           arena_printf(&k->arena, "%s/%zu", k->txid, i)};
+        o->seen = (struct revision_object){.kind = c->kind,
+                                           .ns = c->ns,
+                                           .name = c->name,
+                                           .object = c->object,
+                                           .file = c->file,
+                                           .line = c->line,
+                                           .created_ms = old ? old->seen.created_ms : k->audit->now_ms,
+                                           .revision = k->revision,
+                                           .ref = arena_printf(&k->arena, "%s/%zu", k->txid, i)};
         if (c->created_ms)
             o->seen.created_ms = c->created_ms;
         if (write_record(w, c, o, err))

@@ -38,8 +38,11 @@ static void make_digest(const struct server_state *s, char out[DIGEST_TEXT])
     hash_hmac((struct str){(const char *)secret, sizeof(secret)}, STR("documents"), hash);
     for (size_t i = 0; i < sizeof(seed); i++)
         seed = seed << 8 | hash[i];
-    for (size_t i = 0; (e = map_each(&revision_head(s->revisions)->objects, &i));)
-        sum += xxh64(((const struct revision_object *)e->value)->object, seed);
+    for (size_t i = 0; (e = map_each(&revision_head(s->revisions)->objects, &i));) {
+        const struct revision_object *o = e->value;
+
+        sum += xxh64((struct str){(const char *)o->digest, sizeof(o->digest)}, seed);
+    }
     (void)snprintf(out, DIGEST_TEXT, "%016llx", (unsigned long long)sum);
 }
 
