@@ -1,6 +1,7 @@
 #include "cmd/server/publish/host_view.h"
 
 #include "cmd/server/publish/publish.h"
+#include "mesh/base/mem.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/declared_networks.h"
 #include "mesh/compile/compile.h"
@@ -94,18 +95,18 @@ static void fill_self(const struct server_state *s, const struct registry_host *
 struct str host_view_default_caller(const struct server_state *s, const struct registry_host *h,
                                     const struct registered *rows, size_t count, struct arena *a)
 {
+    struct local_service *services = mem_array(count, sizeof(*services));
     const struct local_service *chosen;
-    struct host_view v = {0};
-    struct str identity;
+    struct self self;
 
-    arena_init(&v.arena);
-    fill_self(s, h, STR_NONE, rows, count, &v);
-    chosen = model_caller(v.self.services, v.self.service_count, v.self.ns).service;
-    if (chosen && model_is_gateway(chosen))
-        chosen = NULL;
-    identity = arena_str(a, chosen ? chosen->identity : v.self.identity);
-    arena_done(&v.arena);
-    return identity;
+    host_view_self(s, h, STR_NONE, a, &self);
+    for (size_t i = 0; i < count; i++)
+        services[i] = rows[i].service;
+    chosen = model_caller(services, count, self.ns).service;
+    if (chosen && !model_is_gateway(chosen))
+        self.identity = host_view_service(s, chosen, a).identity;
+    mem_free(services);
+    return self.identity;
 }
 
 struct str host_view_calls_as(struct server_state *s, const struct registry_host *h,

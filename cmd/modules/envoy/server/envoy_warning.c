@@ -7,15 +7,31 @@
 #include "cmd/server/change/change.h"
 #include "cmd/server/explain/impact.h"
 #include "cmd/server/publish/presence.h"
+#include "store/store.h"
+
+/* Collect the ids of the hosts that have ever had an Envoy. A store that fails has none. */
+static void find_known(struct store *store, struct arena *a, struct map *ids)
+{
+    const struct store_range range = {.prefix = registry_agentless_path(a, STR("")),
+                                      .keys_only = true};
+    struct store_kv *rows;
+    struct err ignored;
+    size_t count;
+
+    if (store_list(store, &range, a, &rows, &count, NULL, &ignored))
+        return;
+    for (size_t i = 0; i < count; i++)
+        map_put(ids, str_sub(rows[i].key, range.prefix.n, SIZE_MAX), ids);
+}
 
 /* One that is away follows when it returns. */
-static bool has_envoy(const struct api_call *c, const struct registry_host *h)
+static bool has_envoy(const struct api_call *c, const struct registry_host *h,
+                      const struct map *known)
 {
     const struct presences *presences = c->server->presences;
 
     return agentless_is_connected(c->server, h->id) || presence_is_agentless(presences, h->id) ||
-           (!presence_has_agent(presences, h->id) &&
-            registry_is_agentless(c->server->store, h->id));
+           (!presence_has_agent(presences, h->id) && map_get(known, h->id));
 }
 
 /* The names of the hosts with Envoy that the caller may see. */
@@ -24,12 +40,15 @@ static struct node *list_hosts(const struct api_call *c, struct arena *a)
     const struct registry *registry = c->server->registry;
     struct node *names = node_new(a, NODE_LIST);
     const struct registry_host *h;
+    struct map known = {0};
 
+    find_known(c->server->store, a, &known);
     for (size_t i = 0; (h = registry_host_each(registry, &i));) {
-        if (h->state == REGISTRY_ACTIVE && has_envoy(c, h) &&
+        if (h->state == REGISTRY_ACTIVE && has_envoy(c, h, &known) &&
             read_access_allows_host(&c->caller, registry, h->id))
             node_append(names, node_string(a, arena_str(a, h->name)));
     }
+    map_done(&known);
     return names;
 }
 

@@ -54,7 +54,8 @@ struct description {
 static bool is_destination(const struct description *d, const struct object *o,
                            const struct destination *to)
 {
-    return to &&
+    /* A full name begins with the short one, and most documents differ in that already. */
+    return to && str_starts_nocase(d->of.service->fqdn, str_sub(to->host, 0, to->host.n - 1)) &&
            str_eq_nocase(d->of.service->fqdn, model_fqdn(&d->call->arena, to->host, o->meta.ns,
                                                          d->mesh.catalog->domain));
 }
