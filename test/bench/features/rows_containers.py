@@ -17,6 +17,8 @@ link set docker0 up
 link add veth0 type veth peer name eth1 netns {inside}
 link set veth0 master docker0 up
 """
+ROUTE = "link set eth0 down\nroute add default via 172.17.0.1\n"
+LABELS = {"weft.protocol": "http", "weft.check_interval": "1h"}  # or a row would time the health checks of all
 PASSES_SOCKET = ("sh", "-c", 'LISTEN_FDS=1 exec "$@" 3<&0', "sh")  # as systemd does
 
 
@@ -30,7 +32,7 @@ class Containers(Scene):
         self.random.shuffle(self.free)
         ip("-n", self.box.ns, "-batch", "-", text=BRIDGE.format(inside=inside.ns))
         addresses = "".join(f"address add {address}/16 dev eth1\n" for address in self.free)
-        ip("-n", inside.ns, "-batch", "-", text=f"{addresses}link set eth1 up\n")
+        ip("-n", inside.ns, "-batch", "-", text=f"{addresses}link set eth1 up\n{ROUTE}")
         self.start_app(inside, 1)
         (run := self.box.dir / "run").mkdir()
         self.docker = Docker(run)
@@ -49,7 +51,7 @@ class Containers(Scene):
 
     def start(self, names: list[str]) -> None:
         for name, address in zip(names, self.free):
-            self.docker.start(name, address, {"weft.service": f"{name}:{FIRST_PORT}", "weft.protocol": "http"})
+            self.docker.start(name, address, {"weft.service": f"{name}:{FIRST_PORT}", **LABELS})
         self.wait_services()
         self.mesh.wait_service(self.box, f"http://{names[-1]}:{FIRST_PORT}/")
 
