@@ -124,7 +124,7 @@ void agent_drain(struct agent *a)
     a->state.is_draining = true;
     drop_names(a);
     if (a->state.is_replaced)
-        handover_send_callers(a->handover);
+        handover_report(a->handover);
     /* Idle connections would end with the host anyway. */
     if (a->state.is_host_stopping && !a->state.is_replaced && agent_activity(&a->state) == 0) {
         handover_kill_predecessors(a->handover);

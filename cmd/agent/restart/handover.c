@@ -14,6 +14,7 @@
 #include "cmd/agent/restart/master.h"
 #include "cmd/agent/restart/predecessor.h"
 #include "cmd/agent/restart/predecessor_callers.h"
+#include "cmd/agent/restart/predecessor_counts.h"
 #include "cmd/agent/restart/predecessor_drain.h"
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/cache.h"
@@ -78,6 +79,8 @@ struct handover {
     bool is_syncing, awaits_save;
     uint64_t given_revision; /* of the state that the successor has loaded */
     uint64_t callers_sent;   /* the last change that the successor has */
+    struct predecessor_counts counts;
+    bool are_counts_wanted; /* by the successor */
     enum state state;
     bool is_stopping; /* this agent, from the request on */
     bool is_unit_over, is_successor_captured;
@@ -103,6 +106,28 @@ static int send_packet(int to, struct str text, const int *fds, size_t count, in
 static int send_text(int to, const char *text)
 {
     return send_packet(to, str_from(text), NULL, 0, 0);
+}
+
+/* Send whole lines in as few packets as possible. A closed peer is noticed later. */
+static void send_lines(int to, struct str command, struct str text)
+{
+    struct buf packet;
+    struct str line;
+
+    buf_init(&packet, SIZE_MAX / 2);
+    while (str_cut(&text, '\n', &line)) {
+        if (packet.n > 0 && packet.n + line.n >= PACKET_MAX) {
+            (void)send_packet(to, buf_str(&packet), NULL, 0, 0);
+            buf_clear(&packet);
+        }
+        if (packet.n == 0)
+            buf_add(&packet, command);
+        buf_add(&packet, line);
+        buf_addc(&packet, '\n');
+    }
+    if (packet.n > 0)
+        (void)send_packet(to, buf_str(&packet), NULL, 0, 0);
+    buf_done(&packet);
 }
 
 static void drop_fds(struct packet *p)
@@ -518,7 +543,7 @@ void handover_serving(struct handover *h, struct report *report)
         predecessor_init(&h->about[i], h->predecessors[i].fd);
     }
     send_to_predecessors(h, STR("version"));
-    send_to_predecessors(h, STR("callers"));
+    send_to_predecessors(h, STR("callers counts"));
 }
 
 /* Have the predecessors load the state, and confirm it if `wants_reply`. */
@@ -818,6 +843,17 @@ static void greet_successor(struct handover *h)
                                    : "stop it first, or take over from it by --replace");
 }
 
+static void send_counts(struct handover *h, bool is_last)
+{
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX / 2);
+    predecessor_counts_write(&h->counts, h->agent->proxy, is_last, &text);
+    if (h->are_counts_wanted)
+        send_lines(h->successor.fd, STR("counts "), buf_str(&text));
+    buf_done(&text);
+}
+
 static void retire(struct handover *h)
 {
     /* The server takes the host to be in sync with every revision that was acknowledged. */
@@ -826,6 +862,7 @@ static void retire(struct handover *h)
     if (is_changed)
         h->hooks->save_state(h->agent->owner);
     h->state = REPLACED;
+    send_counts(h, false); /* they begin here */
     problem_clear(&h->overdue);
     watch_close(&h->listener);
     watch_close(&h->unit);
@@ -901,6 +938,7 @@ static void serve_successor(struct handover *h, const struct packet *p)
         (void)send_packet(h->successor.fd, STR("version " WEFT_VERSION), NULL, 0, MSG_DONTWAIT);
     } else if (is_command(p, "callers", &rest)) {
         h->callers_sent = 0;
+        h->are_counts_wanted = str_eq(rest, STR("counts"));
     }
 }
 
@@ -945,28 +983,15 @@ static void read_successor(struct handover *h)
         lose_successor(h);
 }
 
-void handover_send_callers(struct handover *h)
+void handover_report(struct handover *h)
 {
-    struct buf all, packet;
-    struct str text, line;
+    struct buf text;
 
-    buf_init(&all, LIMIT_PLAINTEXT_CALLERS * PREDECESSOR_CALLER_BYTES);
-    buf_init(&packet, PACKET_MAX);
-    predecessor_callers_write(proxy_plaintext(h->agent->proxy), &h->callers_sent, &all);
-    text = buf_str(&all);
-    while (str_next(&text, '\n', &line)) {
-        if (packet.n == 0)
-            buf_adds(&packet, "callers ");
-        buf_add(&packet, line);
-        buf_addc(&packet, '\n');
-        if (text.n > 0 && packet.n + PREDECESSOR_CALLER_BYTES < PACKET_MAX)
-            continue;
-        /* a closed peer is noticed later */
-        (void)send_packet(h->successor.fd, buf_str(&packet), NULL, 0, 0);
-        buf_clear(&packet);
-    }
-    buf_done(&all);
-    buf_done(&packet);
+    buf_init(&text, LIMIT_PLAINTEXT_CALLERS * PREDECESSOR_CALLER_BYTES);
+    predecessor_callers_write(proxy_plaintext(h->agent->proxy), &h->callers_sent, &text);
+    send_lines(h->successor.fd, STR("callers "), buf_str(&text));
+    buf_done(&text);
+    send_counts(h, false);
 }
 
 static void read_predecessors(struct handover *h)
@@ -984,6 +1009,8 @@ static void read_predecessors(struct handover *h)
                 predecessor_callers_read(&h->predecessor_callers[i],
                                          proxy_plaintext(h->agent->proxy), rest,
                                          loop_wall_ms(h->agent->loop));
+            else if (is_command(p, "counts", &rest))
+                predecessor_counts_read(h->agent->proxy, rest);
             else if (is_command(p, "left", &rest))
                 predecessor_drain_read(&h->drains[i], rest);
             else if (is_command(p, "activity", &rest))
@@ -1050,6 +1077,9 @@ void handover_free(struct handover *h)
 {
     if (!h)
         return;
+    if (h->state == REPLACED)
+        send_counts(h, true);
+    predecessor_counts_done(&h->counts);
     if (h->former >= 0) {
         (void)close(h->former);
         h->agent->is_replaced = true; /* the predecessor still owns the files */

@@ -14,7 +14,8 @@
  *     state     ->   loads the saved state, and evaluates its connections against it
  *     unsaved   ->   the same as "state", if the disk lacks the configuration
  *     confirm   ->   replies. Packets are handled in order, so that confirms the one before.
- *     callers   ->   sends all "callers" again (predecessor_callers.h)
+ *     callers   ->   sends all "callers" again (predecessor_callers.h), and with the text "counts"
+ *                    its "counts" from now on (predecessor_counts.h)
  *     drain     ->   takes this step of `weft drain` at a port (predecessor_drain.h)
  *     end       ->   closes the connections to a name whose role is lost (likewise)
  *     version   ->   replies with its release (predecessor.h)
@@ -112,8 +113,8 @@ void handover_kill_predecessors(struct handover *h);
 
 /* Return true while a successor is starting and holds the capture rules. */
 bool handover_has_lent(const struct handover *h);
-/* Send the changes of open plaintext connections to the successor. */
-void handover_send_callers(struct handover *h);
+/* Send the changes of open plaintext connections and of the metrics to the successor. */
+void handover_report(struct handover *h);
 /* This agent begins to stop, and so hands nothing over any more. */
 void handover_stopping(struct handover *h);
 /* NULL is fine. */

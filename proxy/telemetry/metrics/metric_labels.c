@@ -71,19 +71,14 @@ void metric_label_escape(struct buf *b, struct str value)
     }
 }
 
-/* Returns the label's part of the identity. */
-static uint64_t add_label(struct buf *b, struct str name, struct str value)
+static void add_label(struct buf *b, struct str name, struct str value)
 {
-    size_t from;
-
     if (b->n > 0)
         buf_addc(b, ',');
-    from = b->n;
     buf_add(b, name);
     buf_adds(b, "=\"");
     metric_label_escape(b, value);
     buf_addc(b, '"');
-    return value.n > 0 ? str_hash(str_sub(buf_str(b), from, b->n)) : 0;
 }
 
 static const struct metric_tag *tag_of(const struct metric_group *g, const char *name)
@@ -112,11 +107,10 @@ static bool is_standard(const struct metric_tag *tag, enum series_kind kind)
     return false;
 }
 
-uint64_t metric_labels(const struct stream_info *s, enum series_kind kind,
-                       const struct metric_group *g, enum label_detail detail, struct buf *b)
+void metric_labels(const struct stream_info *s, enum series_kind kind, const struct metric_group *g,
+                   enum label_detail detail, struct buf *b)
 {
     UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
-    uint64_t identity = kind;
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         const struct metric_tag *tag = tag_of(g, rows[i].name);
@@ -131,14 +125,32 @@ uint64_t metric_labels(const struct stream_info *s, enum series_kind kind,
             value = tag_value(s, tag, scratch);
         else
             value = attribute_text(s, &a, scratch);
-        identity += add_label(b, str_from(rows[i].name), value.n ? value : rows[i].unknown);
+        add_label(b, str_from(rows[i].name), value.n ? value : rows[i].unknown);
     }
     for (size_t i = 0; i < g->tag_count; i++) {
         const struct metric_tag *tag = &g->tags[i];
 
         if (tag->value && !is_standard(tag, kind))
-            identity += add_label(b, tag->name,
-                                  detail == DETAIL_ALL ? tag_value(s, tag, scratch) : STR("other"));
+            add_label(b, tag->name,
+                      detail == DETAIL_ALL ? tag_value(s, tag, scratch) : STR("other"));
+    }
+}
+
+uint64_t metric_labels_identity(enum series_kind kind, struct str labels)
+{
+    uint64_t identity = kind;
+    size_t start = 0, value = 0; /* of the current label; 0: its value has not begun */
+
+    for (size_t i = 0; i < labels.n; i++) {
+        if (labels.p[i] == '\\') {
+            i++;
+        } else if (labels.p[i] == '"' && value == 0) {
+            value = i + 1;
+        } else if (labels.p[i] == '"') {
+            identity += i > value ? str_hash(str_sub(labels, start, i - start)) : 0;
+            start = i + 2;
+            value = 0;
+        }
     }
     return identity;
 }

@@ -15,9 +15,10 @@ enum label_detail {
     DETAIL_STATUS,  /* reporter, protocol, status, flags and security policy */
 };
 
-/* Returns the identity of the series. As in Prometheus, it depends neither on the order of labels
- * nor on empty ones. */
-uint64_t metric_labels(const struct stream_info *s, enum series_kind kind,
-                       const struct metric_group *g, enum label_detail detail, struct buf *out);
+void metric_labels(const struct stream_info *s, enum series_kind kind, const struct metric_group *g,
+                   enum label_detail detail, struct buf *out);
+/* Return the identity of a series in this process. As in Prometheus, it depends neither on the
+ * order of labels nor on empty ones. */
+uint64_t metric_labels_identity(enum series_kind kind, struct str labels);
 /* Append the value of a label, without its quotes. */
 void metric_label_escape(struct buf *b, struct str value);

@@ -127,7 +127,7 @@ static void caller_format(const struct stream_info *s, struct buf *b)
 
 static const struct metric_group usual = {.metrics = BIT(STANDARD_METRICS) - 1};
 
-static const unsigned metrics_of[] = {
+const unsigned metrics_of_kind[SERIES_TCP + 1] = {
     [SERIES_HTTP] = BIT(STANDARD_REQUESTS) | BIT(STANDARD_DURATION) | BIT(STANDARD_REQUEST_BYTES) |
                     BIT(STANDARD_RESPONSE_BYTES),
     [SERIES_MESSAGES] = BIT(STANDARD_REQUEST_MESSAGES) | BIT(STANDARD_RESPONSE_MESSAGES),
@@ -175,7 +175,7 @@ static bool has_room(const struct metrics *m, enum label_detail detail)
 static struct series *series_find(struct metrics *m, enum series_kind kind,
                                   const struct metric_group *g, const struct stream_info *info)
 {
-    unsigned shown = g->metrics & metrics_of[kind];
+    unsigned shown = g->metrics & metrics_of_kind[kind];
     uint64_t shape = shape_of(info->listener ? info->listener : info->client->listener, g, shown);
     const bool is_by_address = kind == SERIES_TCP && stream_info_is_by_address(info);
     struct series *s = NULL;
@@ -184,11 +184,10 @@ static struct series *series_find(struct metrics *m, enum series_kind kind,
     buf_init(&key, SIZE_MAX / 2);
     buf_init(&caller, SIZE_MAX / 2);
     for (enum label_detail detail = DETAIL_ALL; !s; detail++) {
-        uint64_t identity;
         size_t labels;
 
         buf_clear(&key);
-        identity = metric_labels(info, kind, g, detail, &key);
+        metric_labels(info, kind, g, detail, &key);
         labels = key.n;
         buf_add(&key, (struct str){(const char *)&shape, sizeof(shape)});
         buf_addc(&key, (char)is_by_address);
@@ -206,7 +205,7 @@ static struct series *series_find(struct metrics *m, enum series_kind kind,
         s->is_by_address = is_by_address;
         s->metrics = shown;
         s->shape = shape;
-        s->identity = identity;
+        s->identity = metric_labels_identity(kind, s->labels);
         m->has_outdated = m->has_outdated || is_outdated(m, s); /* it began under earlier rules */
         series_add(m, s);
         news_announce();
@@ -276,7 +275,7 @@ struct series_set metrics_series(struct metrics *m, enum series_kind kind,
         count = rules->group_count;
     }
     for (size_t i = 0; i < count && n < METRICS_GROUPS; i++) {
-        if (groups[i].metrics & metrics_of[kind])
+        if (groups[i].metrics & metrics_of_kind[kind])
             set.at[n++] = series_find(m, kind, &groups[i], info);
     }
     if (is_cached && (!rules || !rules->has_values)) {
@@ -293,8 +292,8 @@ static void add_shapes(struct metrics *m, const struct listener *l, const struct
     for (size_t i = 0; i < (r ? r->group_count : 1); i++) {
         const struct metric_group *g = r ? &r->groups[i] : &usual;
 
-        for (size_t kind = 0; kind < COUNT(metrics_of); kind++) {
-            uint64_t shape = shape_of(l, g, g->metrics & metrics_of[kind]);
+        for (size_t kind = 0; kind < COUNT(metrics_of_kind); kind++) {
+            uint64_t shape = shape_of(l, g, g->metrics & metrics_of_kind[kind]);
 
             map_put(&m->shapes, (struct str){(const char *)&shape, sizeof(shape)}, m);
         }

@@ -10,6 +10,7 @@ struct bucket_bound {
 
 extern const struct bucket_bound bucket_bounds[METRICS_BUCKETS];
 size_t bucket_of(uint64_t value);
+extern const unsigned metrics_of_kind[SERIES_TCP + 1]; /* bits of enum standard_metric */
 
 static inline void add(atomic_ullong *counter, uint64_t n)
 {
@@ -41,6 +42,12 @@ bool exemplar_read(struct exemplar *e, uint64_t id[EXEMPLAR_WORDS], uint64_t *va
 
 /* A worker never waits for a scrape: it tries again with its next sweep. */
 bool retired_try_lock(struct retired_series *r);
+void retired_lock(struct retired_series *r);
 void retired_unlock(struct retired_series *r);
 /* Keep the counts of a series that its worker drops. The lock must be held. */
 void retired_add(struct retired_series *r, struct series *s, int64_t now_ms);
+
+/* Return the next series of a sum, or NULL. `at` begins at 0. */
+struct series *metrics_sum_each(const struct metrics_sum *m, size_t *at);
+/* Return the one with the same identity, or NULL. */
+struct series *metrics_sum_find(const struct metrics_sum *m, const struct series *s);

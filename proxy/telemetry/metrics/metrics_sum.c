@@ -148,6 +148,11 @@ bool retired_try_lock(struct retired_series *r)
     return pthread_mutex_trylock(&r->lock) == 0;
 }
 
+void retired_lock(struct retired_series *r)
+{
+    (void)pthread_mutex_lock(&r->lock);
+}
+
 void retired_unlock(struct retired_series *r)
 {
     (void)pthread_mutex_unlock(&r->lock);
@@ -294,7 +299,7 @@ struct metrics_sum *metrics_sum_new(struct metrics *const *tables, size_t count,
 
     map_init(&m->totals);
     if (r) /* no series moves there meanwhile */
-        (void)pthread_mutex_lock(&r->lock);
+        retired_lock(r);
     for (size_t i = 0; i < count; i++) {
         (void)pthread_mutex_lock(&tables[i]->reading);
         for (struct series *s = first_of(tables[i]); s; s = next_of(s))
@@ -312,13 +317,27 @@ struct metrics_sum *metrics_sum_new(struct metrics *const *tables, size_t count,
     return m;
 }
 
+struct series *metrics_sum_each(const struct metrics_sum *m, size_t *at)
+{
+    const struct map_entry *e = map_each(&m->totals, at);
+
+    return e ? &((struct total *)e->value)->series : NULL;
+}
+
+struct series *metrics_sum_find(const struct metrics_sum *m, const struct series *s)
+{
+    struct total *t = map_get(&m->totals, key_of(s));
+
+    return t ? &t->series : NULL;
+}
+
 void metrics_sum_delivered(const struct metrics_sum *m)
 {
     struct retired_series *r = m->retired;
 
     if (!r)
         return;
-    (void)pthread_mutex_lock(&r->lock);
+    retired_lock(r);
     for (struct scraper *s = r->scrapers; s < r->scrapers + SCRAPERS_MAX; s++) {
         if (s->name == m->scraper)
             s->scrape = MAX(s->scrape, m->scrape);

@@ -113,6 +113,24 @@ def test_open_connections_go_on_and_by_new_rules(m):
     assert first.popen.returncode == 0
 
 
+def test_the_traffic_of_an_old_process_is_counted_once_and_stays(m):
+    def counted(name):
+        return h.metric(f"istio_tcp_{name}_total", destination_service_name="echo", reporter="destination")
+
+    h = m["web"]
+    talk = Talk(m["shop"], h)
+    assert talk.say("one") == "one"
+    first = replace(h)
+    assert talk.say("two") == "two"
+    talk.process.stop()
+    wait_until("the first agent ends with its last connection", lambda: not first.alive())
+    again = Talk(m["shop"], h)
+    assert again.say("three") == "three"
+    again.process.stop()
+    wait_until("both connections are closed", lambda: counted("connections_closed") == 2)
+    assert counted("connections_opened") == 1 and counted("received_bytes") >= len("two\nthree\n")
+
+
 def test_a_pause_of_the_machine_during_a_change_ends_no_old_process(m):
     h = m["web"]
     talk = Talk(m["outsider"], h)

@@ -2,6 +2,8 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/os/problems.h"
+#include "proxy/telemetry/metrics/metric_labels.h"
+#include "proxy/telemetry/metrics/metrics_growth.h"
 #include "proxy/telemetry/stream_info.h"
 #include "test/test.h"
 
@@ -460,4 +462,60 @@ TEST(a_label_with_too_many_values_costs_only_itself)
     CHECK(!is_reported_full());
     table_free(m);
     arena_done(&a);
+}
+
+static void pass_growth(struct metrics *from, struct metrics_sum **sent, const struct metrics *to)
+{
+    struct buf text;
+
+    buf_init(&text, 1 << 20);
+    metrics_growth_write(&from, 1, sent, 0, &text);
+    metrics_growth_read(to->retired, buf_str(&text), 0);
+    buf_done(&text);
+}
+
+TEST(growth_of_another_process_is_added_once_to_the_same_series)
+{
+    struct metrics *old = table_new(), *next = table_new(), *control = table_new();
+    struct cluster cluster;
+    const struct stream_info info = some_request(&cluster);
+    struct metrics_sum *sent = NULL;
+    struct buf got, wanted;
+
+    next->retired = retired_series_new();
+    count(old, &info, 9000, 1, 1); /* before the hand-over */
+    pass_growth(old, &sent, next);
+    for (uint64_t i = 1; i < 100000; i *= 3) {
+        count(i % 5 == 1 ? next : old, &info, i, 2 * i, 7 * i);
+        count(control, &info, i, 2 * i, 7 * i);
+        pass_growth(old, &sent, next);
+        pass_growth(old, &sent, next);
+    }
+    metrics_growth_read(next->retired, STR("2 960 1,2,3 a=\"b\"\n3 1 1 a=\"b\"\n2 960\n"), 0);
+    buf_init(&got, 1 << 20);
+    buf_init(&wanted, 1 << 20);
+    metrics_print(&next, 1, &got);
+    metrics_print(&control, 1, &wanted);
+    CHECK_STR(buf_str(&got), buf_cstr(&wanted));
+    buf_done(&got);
+    buf_done(&wanted);
+    metrics_sum_free(sent);
+    retired_series_free(next->retired);
+    table_free(old);
+    table_free(next);
+    table_free(control);
+}
+
+static bool are_one_series(const char *a, const char *b)
+{
+    return metric_labels_identity(SERIES_TCP, str_from(a)) ==
+           metric_labels_identity(SERIES_TCP, str_from(b));
+}
+
+TEST(the_identity_of_labels_is_that_of_prometheus)
+{
+    CHECK(are_one_series("a=\"1\",b=\"2\"", "b=\"2\",c=\"\",a=\"1\""));
+    CHECK(are_one_series("a=\"\\\\\",b=\"\\\",\"", "b=\"\\\",\",a=\"\\\\\""));
+    CHECK(!are_one_series("a=\"1\",b=\"2\"", "a=\"2\",b=\"1\""));
+    CHECK(!are_one_series("a=\"1\\\",b=\\\"2\"", "a=\"1\",b=\"2\""));
 }
