@@ -3,8 +3,8 @@
 # make check        install what it needs, and test every layer and the real binary, in ten minutes; also make test
 #                   These two use sudo only to install packages. test/probe.py says what can run without root
 # make groups       list the further groups of tests, such as make check-host (root); .ci/run runs all but the long ones
-# make release-proof  all groups but those of emulated machines, in 100 minutes; it leaves out the jobs that have
-#                   passed with the same inputs (root). make check-long does the same for the long groups alone
+# make release-proof  the long groups but those of emulated machines, in 100 minutes; it leaves out the jobs that
+#                   have passed with the same inputs (root)
 #                   SWEEP_SEED=N repeats a run's choice of long cases, and SWEEP_SEED=all takes all, for hours
 # make release-proof-emulated  the same for make dist and the emulated machines, in 100 minutes (root)
 # make deps         install the packages that all groups of CI need, and check Go, Java, Maven and Node.js (root)
@@ -184,9 +184,6 @@ check-deps:
 
 test: check
 
-check-long: check-deps
-	$(Q)test/run/groups.py --long
-
 release-proof: check-deps
 	$(Q)test/run/groups.py --proof
 
@@ -250,6 +247,6 @@ breadth: deps
 	$(Q)set -f; test/bench/breadth.py --binary $(or $(BINARY),$(B)/$(NAME)) $(SEED:%=--seed %) $(ROWS)
 
 .PHONY: unit quick quick-tests test-objects mutants stories soak soaks asan tsan deps $(GROUPS)
-.PHONY: check-deps test check-long release-proof groups e2e repeat programs moving-in demo fresh load churn bench breadth
+.PHONY: check-deps test release-proof groups e2e repeat programs moving-in demo fresh load churn bench breadth
 .SECONDARY: $(call object_of,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(O)/test/world/chaos.o
 -include $(call headers_of,$(call object_of,$(TESTS) $(STORIES) $(SOAKS) $(LOAD) $(MEMBER) $(FUZZ)))

@@ -447,11 +447,12 @@ def test_only_a_run_with_long_groups_admits_more_idle_jobs(table_of, monkeypatch
     assert shares[-1] == share
 
 
-def test_the_two_proofs_have_each_group_once(monkeypatch):
+def test_the_two_proofs_have_each_group_once_that_ci_lacks(monkeypatch):
     proved = []
     monkeypatch.chdir(ROOT)
     monkeypatch.setattr(groups, "prove", lambda _, chosen, __: proved.append([group.name for group in chosen]))
     for action in ("--proof", "--emulated"):
         monkeypatch.setattr(sys, "argv", ["groups.py", action])
         groups.main()
-    assert sorted(proved[0] + proved[1]) == sorted(TABLE.groups) and "check-long-arm64" in proved[1]
+    assert sorted(proved[0] + proved[1]) == sorted(name for name, group in TABLE.groups.items() if group.long)
+    assert "check-long-arm64" in proved[1]

@@ -8,7 +8,7 @@ The group check runs with any rights, and counts the tests that it leaves out fo
 others need root with all its rights. With those rights and CI=true, a test that is left out fails its job.
 
 The long groups take some points of each sweep, by a seed that is printed. SWEEP_SEED gives the seed, and
-SWEEP_SEED=all takes all points. --proof, --long and --emulated keep their seed until all their jobs have passed.
+SWEEP_SEED=all takes all points. --proof and --emulated keep their seed until all their jobs have passed.
 """
 
 import argparse
@@ -41,8 +41,7 @@ RECORDS = ROOT / "build/proof"
 CI_JOB_SECONDS = 180
 ACTIONS = {
     "--ci": "run the groups that CI runs after check: all that are not long",
-    "--proof": "run the jobs that have not passed with their present inputs, except those of emulated machines",
-    "--long": "the same for the long groups alone",
+    "--proof": "run the long jobs that have not passed with their present inputs, except those of emulated machines",
     "--emulated": "the same for the groups with emulated machines",
     "--list": "describe the groups",
     "--jobs": "list the jobs of each group",
@@ -174,9 +173,7 @@ def main() -> int:
     if args.ci:
         return run_exclusively(Plan(table, [group for group in short if group.name != "check"]), False)
     if args.proof:
-        return prove(table, [group for group in groups if not group.emulated], "proof")
-    if args.long:
-        return prove(table, [group for group in groups if group.long and not group.emulated], "long")
+        return prove(table, [group for group in groups if group.long and not group.emulated], "proof")
     if args.emulated:
         return prove(table, [group for group in groups if group.emulated], "emulated")
     if args.verify:

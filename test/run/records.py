@@ -1,4 +1,4 @@
-"""Keeps the result of each job under the hash of its inputs, for make release-proof and make check-long."""
+"""Keeps the result of each job under the hash of its inputs, for make release-proof."""
 
 import json
 import pathlib
