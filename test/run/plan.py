@@ -25,6 +25,7 @@ INSTALL = "systemd/packages.sh install build demo"
 BUILD = "make all build/tester.wasm"
 BUILD_DIST = "flock build/deb.lock make docs && make dist"
 OLDEST_ENVOY = "1.36"
+OTHER_TLS = "mbedtls" if "\nDEFAULT_TLS := openssl\n" in (ROOT / "Makefile").read_text() else "openssl"
 ONLY_LONG = ["-m", "takes_long or also_long"]
 
 
@@ -100,7 +101,7 @@ def read_sections(text: str) -> dict[str, Any]:
 
 
 def parse(text: str) -> Table:
-    sections = read_sections(text)
+    sections = read_sections(text.replace("OTHER_TLS", OTHER_TLS))
     left_out, parts = " ".join(sections.pop("not-under-asan", {}).values()).split(), sections.pop("parts", {})
     swept = sections.pop("sweeps", {})
     return Table({name: Group(name, **members) for name, members in sections.items()}, left_out, parts, swept)
