@@ -5,6 +5,7 @@
 
 #define HOSTS     HOLD_PREFIX "host/"
 #define AGREEMENT HOLD_PREFIX "agreement"
+#define MOVE      HOLD_PREFIX "move"
 #define REVOKED   HOLD_PREFIX "revocations"
 
 static const char *const reasons[HOLD_REASONS] = {
@@ -30,6 +31,7 @@ struct str hold_row_encode(const struct hold_row *row, struct arena *a)
     json_int(w, "revoked_ms", row->revoked_ms);
     json_str_if(w, "digest", row->digest);
     json_flag(w, "witness", row->is_witness);
+    json_flag(w, "moved", row->has_moved);
     if (row->changes)
         json_node(w, "changes", row->changes);
     if (row->openings)
@@ -55,6 +57,7 @@ int hold_row_decode(struct str text, struct arena *a, struct hold_row *out, stru
                              .revoked_ms = row_number(m, "revoked_ms"),
                              .digest = node_text(m, "digest"),
                              .is_witness = node_is_true(m, "witness"),
+                             .has_moved = node_is_true(m, "moved"),
                              .changes = node_get(m, STR("changes")),
                              .openings = node_get(m, STR("openings"))};
     return 0;
@@ -169,6 +172,40 @@ bool hold_agreement_covers(const struct hold_agreement *g, const struct hold_row
             return true;
     }
     return row->at_ms <= g->until_ms;
+}
+
+/* ---- moves ---- */
+
+int hold_move_read(struct store *s, int64_t *out_ms, struct err *err)
+{
+    struct arena a;
+    struct node *m;
+    int64_t seq;
+    int rc;
+
+    arena_init(&a);
+    rc = ledger_get_row(s, STR(MOVE), "the time of a move", &a, &m, &seq, err);
+    if (rc == 0)
+        *out_ms = row_number(m, "at_ms");
+    arena_done(&a);
+    return rc;
+}
+
+int hold_move_write(struct store *s, int64_t at_ms, struct err *err)
+{
+    struct row_writer text;
+    struct store_txn t;
+    int64_t before_ms;
+    int rc;
+
+    if (hold_move_read(s, &before_ms, err))
+        return -1;
+    json_int(row_begin(&text, ROW_BYTES), "at_ms", MAX(at_ms, before_ms + 1));
+    store_txn_init(&t);
+    store_txn_put(&t, STR(MOVE), row_end(&text, &t.arena));
+    rc = ledger_write_txn(s, &t, NULL, err);
+    store_txn_done(&t);
+    return rc;
 }
 
 /* ---- revocations ---- */

@@ -32,6 +32,7 @@ struct hold_row {
     int64_t revoked_ms;      /* of a revocation that the server lacked at the report; 0: none */
     struct str digest;       /* of all documents of that revision; may be empty */
     bool is_witness;         /* of a report: the host has kept running since its last session */
+    bool has_moved;          /* it has used another database, which may still run */
     /* Lists of sentences on what the server's rules would do to the host; NULL: not known. */
     const struct node *changes, *openings;
 };
@@ -75,6 +76,12 @@ int hold_agreement_write(struct store *s, const struct hold_agreement *g, bool c
 /* Has the mesh given up the rules of this row? `epoch` is that of the store. */
 bool hold_agreement_covers(const struct hold_agreement *g, const struct hold_row *row,
                            struct str epoch);
+
+/* When the mesh last chose this database over another of its epoch: by a move to SQLite, or by an
+ * agreement that overruled one. 0: never. */
+int hold_move_read(struct store *s, int64_t *out_ms, struct err *err) MUST_USE;
+/* The time becomes `at_ms`, or later if that is needed to advance it. */
+int hold_move_write(struct store *s, int64_t at_ms, struct err *err) MUST_USE;
 
 int hold_revocations_read(struct store *s, struct hold_revocations *out, struct err *err) MUST_USE;
 int hold_revocations_write(struct store *s, const struct hold_revocations *r,

@@ -11,6 +11,7 @@
 #include "cmd/server/hosts/membership.h"
 #include "cmd/server/hosts/renewal_queue.h"
 #include "cmd/server/peers/peers.h"
+#include "cmd/server/session/hold.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "pki/ca.h"
@@ -24,6 +25,7 @@ static void get_health(struct api_call *c)
     if (store_is_shared(c->server->store))
         serve_header(c->r, PEERS_ID_FIELD, str_from(store_server_id(c->server->store)));
     peers_tell_superseded(c->server, c->r);
+    hold_tell_move(c->server, c->r);
     serve_answer(c->r, 200, "text/plain", STR("ok\n"));
 }
 

@@ -4,7 +4,7 @@
  * So a server is a problem only if none of its addresses leads to it and it has no agent.
  *
  * A server without a link is tried too, because it may run from a disk of before the move to etcd,
- * or may have been recovered.
+ * or may have been recovered, or may have gone on alone.
  */
 #include "cmd/server/peers/peers_parts.h"
 #include "mesh/base/xxh64.h"
@@ -23,14 +23,17 @@ void advertised_forget(struct peer *x)
         fetch_cancel(x->advertised.fetch);
     x->advertised = (struct advertised){0};
     x->server.runs_alone = x->server.was_probed = false;
+    x->server.moved_ms = 0;
 }
 
-static void end_round(struct advertised *v)
+static void end_round(struct peer *x)
 {
+    struct advertised *v = &x->advertised;
     bool is_good = v->round.has_led_there && !v->round.has_failed;
 
     v->bad_rounds = is_good ? 0 : v->bad_rounds + 1;
     v->wait_ticks = is_good ? TICKS_GOOD : TICKS_FAILING;
+    x->server.moved_ms = v->round.moved_ms;
     v->last = v->round;
     v->round = (struct advertised_round){0};
 }
@@ -49,6 +52,19 @@ static bool is_shared_by(const struct peer_server *s, struct str address)
     return false;
 }
 
+static void take_move(struct peer *x, const struct fetch_answer *answer)
+{
+    struct advertised_round *r = &x->advertised.round;
+    struct str text;
+    int64_t moved_ms;
+
+    if (!http_get(answer->head, STR(PEERS_MOVED_FIELD), &text) ||
+        !str_int(text, 0, INT64_MAX / 2, &moved_ms))
+        return;
+    r->moved_ms = MAX(r->moved_ms, moved_ms);
+    x->server.moved_ms = MAX(x->server.moved_ms, moved_ms);
+}
+
 static void on_answer(void *arg, const struct fetch_answer *answer, const struct err *err)
 {
     struct peer *x = arg;
@@ -58,8 +74,10 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
 
     x->advertised.fetch = NULL;
     x->server.was_probed = true;
-    if (!err)
+    if (!err) {
         superseded_take_answer(x, answer);
+        take_move(x, answer);
+    }
     x->server.runs_alone = !err && !http_get(answer->head, STR(PEERS_ID_FIELD), &id);
     other = peers_find(x->peers, id);
     if (!err && x->server.is_reachable && (other == &x->server || is_shared_by(other, address))) {
@@ -114,7 +132,7 @@ void advertised_tick(struct peer *x)
     if (address.n > 0)
         try_address(x, address);
     else if (v->round.tried > 0)
-        end_round(v);
+        end_round(x);
 }
 
 void advertised_problems(const struct peer *x, struct problems *out)

@@ -31,6 +31,7 @@
 
 #define PEERS_ID_FIELD    "weft-server-id" /* of the response to /healthz, on etcd */
 #define PEERS_EPOCH_FIELD "weft-epoch"     /* of a request of another server */
+#define PEERS_MOVED_FIELD "weft-moved"     /* of the response to such a request (hold.h) */
 
 struct peer_call;
 struct problems;
@@ -65,6 +66,7 @@ struct peer_server {
     struct str advertise; /* HOST:PORT[,...] for agents and operators */
     struct str link;      /* HOST:PORT for other servers */
     int64_t enlisted_ms;  /* when it became a server of the mesh; 0 until it has its row */
+    int64_t moved_ms;     /* PEERS_MOVED_FIELD, as its addresses for agents answer now; or 0 */
     bool is_self, is_writer;
     bool is_live;              /* it has a lease in etcd */
     bool is_alone;             /* it has said through etcd that it has no link to any server */

@@ -48,6 +48,7 @@ struct peer_call {
 /* One try of each address that a server advertises. */
 struct advertised_round {
     size_t tried;
+    int64_t moved_ms;               /* the latest that an address has named */
     bool has_led_there, has_failed; /* an address that leads to another server is neither */
     struct err why;                 /* an address that did not lead there, with the reason */
 };

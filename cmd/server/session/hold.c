@@ -80,6 +80,43 @@ bool hold_counts(const struct hold *h, const struct hold_row *row)
     return lost_revocation(h, row) || hold_lacks_documents(h, row);
 }
 
+/* ---- servers that have gone on without this one ---- */
+
+void hold_tell_move(const struct server_state *s, struct serve_request *r)
+{
+    struct str epoch;
+    char text[24];
+
+    if (!hold_of(s)->moved_ms || !hold_has_started(s) || hold_is_on(s) ||
+        !http_get(r->head, STR(PEERS_EPOCH_FIELD), &epoch) ||
+        !str_eq(epoch, str_from(store_epoch(s->store))))
+        return;
+    (void)snprintf(text, sizeof(text), "%lld", (long long)hold_of(s)->moved_ms); /* it fits */
+    serve_header(r, PEERS_MOVED_FIELD, str_from(text));
+}
+
+const struct peer_server *hold_find_successor(const struct hold *h)
+{
+    const struct peer_server *found = NULL;
+
+    for (size_t i = 1; i < peers_count(h->server->peers); i++) {
+        const struct peer_server *x = peers_at(h->server->peers, i);
+
+        if (x->moved_ms > (found ? found->moved_ms : h->moved_ms))
+            found = x;
+    }
+    return found;
+}
+
+bool hold_follow_successor(struct hold *h)
+{
+    const bool has_successor = hold_find_successor(h) != NULL;
+
+    if (has_successor != h->has_successor)
+        hold_refresh_soon(h);
+    return has_successor;
+}
+
 /* ---- following the rows ---- */
 
 void hold_tell_hosts(struct hold *h)
@@ -125,19 +162,21 @@ static int read_rows(struct hold *h, struct err *err)
 {
     struct hold_agreement agreement;
     struct hold_row *rows;
-    int64_t revoked_ms;
+    int64_t revoked_ms, moved_ms;
     struct arena a;
     size_t count;
 
     arena_init(&a);
     if (hold_agreement_read(h->server->store, &a, &agreement, err) ||
         hold_rows_list(h->server->store, &a, &rows, &count, err) ||
+        hold_move_read(h->server->store, &moved_ms, err) ||
         hold_revocations_read(h->server->store, &h->revocations, err)) {
         arena_done(&a);
         return -1;
     }
     revoked_ms = hold_revocations_last(&h->revocations, INT64_MAX);
-    if (agreement.at_ms != h->agreement.at_ms || revoked_ms != h->revoked_ms) {
+    if (agreement.at_ms != h->agreement.at_ms || revoked_ms != h->revoked_ms ||
+        moved_ms != h->moved_ms) {
         sessions_renew_stamps(CONTAINER(h, struct sessions, hold));
         server_modules_tell(h->server, &(struct server_event){.type = SERVER_STAMP_CHANGED});
     }
@@ -147,6 +186,7 @@ static int read_rows(struct hold *h, struct err *err)
     h->rows = rows;
     h->row_count = count;
     h->revoked_ms = revoked_ms;
+    h->moved_ms = moved_ms;
     h->server->lost_revocation_ms = 0;
     for (size_t i = 0; i < count; i++)
         h->server->lost_revocation_ms =
@@ -224,10 +264,12 @@ static void judge(struct hold *h)
     int64_t start_ms = 0;
     size_t missing = 0;
 
+    h->has_moved = h->has_successor = is_behind = hold_find_successor(h) != NULL;
     for (size_t i = 0; i < h->row_count; i++) {
         const bool counts = hold_counts(h, &h->rows[i]);
 
         is_on |= counts;
+        h->has_moved |= counts && h->rows[i].has_moved;
         is_behind |= counts && h->rows[i].reason != HOLD_AWAITED;
         if (counts && h->rows[i].reason == HOLD_AWAITED) {
             start_ms = MAX(start_ms, h->rows[i].at_ms);
@@ -369,6 +411,15 @@ int hold_note_revocation(struct server_state *s, struct err *err)
     return 0;
 }
 
+/* The other database then lacks a move, so its servers and hosts take it for the outdated one. */
+static int overrule_move(const struct hold *h, int64_t at_ms, struct err *err)
+{
+    const struct peer_server *successor = hold_find_successor(h);
+
+    return hold_move_write(h->server->store, MAX(at_ms, successor ? successor->moved_ms + 1 : 0),
+                           err);
+}
+
 int hold_agree(struct server_state *s, struct ledger_audit *audit, struct err *err)
 {
     struct hold *h = hold_of(s);
@@ -387,6 +438,8 @@ int hold_agree(struct server_state *s, struct ledger_audit *audit, struct err *e
     h->start.is_verified = true;
     next.epoch = str_from(store_epoch(s->store));
     next.at_ms = next_agreement_ms(h, next.until_ms);
+    if (h->has_moved && overrule_move(h, next.at_ms, err))
+        return -1;
     return hold_agreement_write(s->store, &next, true, audit, err) || hold_refresh(h, err) ? -1 : 0;
 }
 

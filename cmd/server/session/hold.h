@@ -23,6 +23,12 @@
  * Stamps attest the time of the last one, and only an agreement ends the hold if it is missing.
  * Until then the credentials and join tokens that it may have concerned do not work.
  *
+ * A move to SQLite keeps the epoch, so the former servers can return from snapshots with a mesh of
+ * their own. Stamps attest the time of the move, and only an agreement ends the hold if it is
+ * missing. That agreement counts as a later move. A server that is not behind also names the time
+ * to the servers that try its address. One that lacks the move holds and accepts no hosts, but only
+ * while it gets that answer: the hosts may yet show that the other server is the outdated one.
+ *
  * Flow:      each server reports its sessions to the writer, and follows the rows. When the hold
  *            begins or ends, the sessions are closed, and the agents get another welcome.
  * Ownership: struct sessions owns it.
@@ -37,6 +43,7 @@ struct hold_row;
 struct ledger_audit;
 struct peer_answer;
 struct registry_host;
+struct serve_request;
 
 /* May no host get the server's rules? */
 bool hold_is_on(const struct server_state *s);
@@ -58,6 +65,9 @@ void hold_note_change(struct server_state *s);
 int hold_note_confirmation(struct server_state *s, struct err *err) MUST_USE;
 /* On the writer, after a revocation that is no document: the same. */
 int hold_note_revocation(struct server_state *s, struct err *err) MUST_USE;
+
+/* Add PEERS_MOVED_FIELD to the response, if the caller is a server that may lack the move. */
+void hold_tell_move(const struct server_state *s, struct serve_request *r);
 
 /* On the writer, before it replaces the expired certificate of a host. Fails if it must not. */
 int hold_note_expiry(const struct server_state *s, struct str host_id, struct err *err) MUST_USE;

@@ -40,7 +40,7 @@ static void add_row(struct summary *m, const struct server_state *s, const struc
         return;
     }
     map_put(&m->newer, name, m);
-    m->has_moved |= row->reason == HOLD_MOVED;
+    m->has_moved |= row->has_moved;
     m->lacks_documents |= hold_lacks_documents(&s->sessions->hold, row);
     if (row->reason == HOLD_PROVEN && (!m->newest || row->at_ms > m->newest->at_ms))
         m->newest = row;
@@ -171,10 +171,19 @@ static struct str describe_revocations(const struct hold *h, const struct summar
         known_ms ? " and " : "", STR_ARG(format_time(lost_ms, a)), other_step(m));
 }
 
+static struct str describe_successor(const struct peer_server *x, struct arena *a)
+{
+    return arena_printf(a,
+                        "the mesh was moved, and goes on at server %.*s: stop this server. To undo "
+                        "the move instead, stop %.*s, then run weft agree here",
+                        STR_ARG(x->name), STR_ARG(x->name));
+}
+
 /* ---- the API ---- */
 
 void hold_write_cause(const struct server_state *s, struct json_writer *w)
 {
+    const struct peer_server *successor = hold_find_successor(&s->sessions->hold);
     struct summary m;
     struct arena a;
 
@@ -183,7 +192,8 @@ void hold_write_cause(const struct server_state *s, struct json_writer *w)
     arena_init(&a);
     summarize(&s->sessions->hold, &m);
     json_str(w, "held",
-             s->lost_revocation_ms
+             successor ? describe_successor(successor, &a)
+             : s->lost_revocation_ms
                  ? arena_printf(&a,
                                 "the server is behind its hosts; %srepeat the revocations that it "
                                 "has lost, then run weft agree",
@@ -296,9 +306,13 @@ static void raise_list(struct problem **slot, const char *what, const struct map
 
 static void raise_cause(struct hold *h, const struct summary *m, struct arena *a)
 {
+    const struct peer_server *successor = hold_find_successor(h);
     struct problem **slot = &h->problems[0];
 
-    if (m->newer.count > 0 && h->server->lost_revocation_ms)
+    if (successor)
+        problem_raise(slot, PROBLEM_SERVER_DIVERGED, "server %s accepts no hosts, because %.*s",
+                      h->server->name, STR_ARG(describe_successor(successor, a)));
+    else if (m->newer.count > 0 && h->server->lost_revocation_ms)
         problem_raise(slot, PROBLEM_SERVER_DIVERGED,
                       "the server is behind, so no host gets its rules: %.*s",
                       STR_ARG(describe_revocations(h, m, a)));
@@ -317,7 +331,7 @@ static void raise_cause(struct hold *h, const struct summary *m, struct arena *a
         problem_clear(slot);
 }
 
-/* The problems of all servers are shown together, so only the writer raises these. */
+/* The problems of all servers are shown together, so only the writer raises those of rows. */
 void hold_update_problems(struct hold *h)
 {
     struct summary m = {0};

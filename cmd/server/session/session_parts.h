@@ -92,7 +92,7 @@ struct propagation {
 struct stamps {
     char text[192]; /* empty: none */
     uint64_t revision;
-    int64_t agreed_ms, revoked_ms;
+    int64_t agreed_ms, revoked_ms, moved_ms;
     struct {
         int64_t revision;
         char text[DIGEST_TEXT]; /* empty: none */
@@ -118,7 +118,7 @@ struct host_report {
     struct list_node waiting;
     struct peer_call *call;
     bool is_unstored, has_failed;
-    bool has_moved; /* as HOLD_MOVED, whatever the reason in `row` */
+    bool predates_move; /* the host's place in the store may be that in another database */
 };
 
 #define HOLD_RETURN_MS (BACKOFF_OUTAGE_MS + 3000) /* in which a running agent connects */
@@ -163,12 +163,15 @@ struct hold {
     size_t row_count;
     struct hold_revocations revocations;
     int64_t revoked_ms;   /* the last of those */
+    int64_t moved_ms;     /* of hold_move_read */
     int64_t next_ms;      /* before which the rows are not read again */
     int64_t await_end_ms; /* when awaited hosts are given up; 0: not yet known */
     struct hold_start start;
     struct hold_probe probe;
     struct problem *problems[4];
     bool is_on, is_behind, awaits_hosts;
+    bool has_moved;     /* the hold is on because another database may run */
+    bool has_successor; /* hold_find_successor found one at the last refresh */
 };
 
 struct sessions {
@@ -381,6 +384,10 @@ bool hold_counts(const struct hold *h, const struct hold_row *row);
 void hold_note_claim(struct hold *h, const struct hold_row *row);
 /* On the writer: a report speaks for the mesh, so the awaited hosts are given up soon. */
 void hold_limit_wait(struct hold *h);
+/* The server that names the latest move, if this one lacks that move; else NULL. */
+const struct peer_server *hold_find_successor(const struct hold *h);
+/* Begin or end the hold for such a server. Returns true if there is one. */
+bool hold_follow_successor(struct hold *h);
 int hold_refresh(struct hold *h, struct err *err) MUST_USE;
 bool hold_has_unread_report(const struct hold *h);
 void hold_refresh_soon(struct hold *h);

@@ -130,14 +130,16 @@ static bool gets_view(const struct session *x)
     return !x->is_held || x->has_rules;
 }
 
-/* An agent takes no rules from a server that has `diverged` within its own epoch. */
+/* An agent takes no rules from a server that has `diverged` within its own epoch. Unless it is
+ * `held`, it looks for another server. */
 static void write_verdict(const struct session *x, struct json_writer *w)
 {
     json_cstr(w, "epoch",
               x->is_held && x->has_rules ? x->hello.epoch : store_epoch(x->server->store));
     json_flag(w, "diverged", x->is_held);
-    json_flag(w, "held", x->is_held && !x->report.has_moved);
-    json_flag(w, "agreed", !x->is_held && x->report.row.reason != HOLD_NONE);
+    json_flag(w, "held", x->is_held && !x->report.row.has_moved);
+    json_flag(w, "agreed",
+              !x->is_held && (x->report.row.reason != HOLD_NONE || x->report.predates_move));
 }
 
 /* Send the welcome, which precedes all resources. */

@@ -2,11 +2,12 @@
  *
  * A server that has gone back uses the numbers of the lost revisions again. A stamp is
  *
- *     EPOCH/REVISION/TIME/AGREED/REVOKED/DIGEST/SIGNATURE
+ *     EPOCH/REVISION/TIME/AGREED/REVOKED/MOVED/DIGEST/SIGNATURE
  *
- * with the times in milliseconds of the commit, of the last agreement to older rules and of the
- * last revocation, and a digest of all documents. An agent stores the last one that it received,
- * and presents it in the hello. A stamp that ends after TIME is read too, but proves nothing. */
+ * with the times in milliseconds of the commit, of the last agreement to older rules, of the last
+ * revocation and of the last move (hold.h), and a digest of all documents. An agent stores the last
+ * one that it received, and presents it in the hello. A stamp that ends after TIME is read too, but
+ * proves nothing. */
 #include <stdio.h>
 #include <string.h>
 
@@ -20,7 +21,7 @@
 
 struct stamp {
     struct str epoch, digest;
-    int64_t revision, at_ms, agreed_ms, revoked_ms;
+    int64_t revision, at_ms, agreed_ms, revoked_ms, moved_ms;
     bool is_signed;
 };
 
@@ -100,6 +101,7 @@ static int make_stamp(const struct server_state *s, uint64_t revision, struct er
 {
     const int64_t agreed_ms = s->sessions->hold.agreement.at_ms;
     const int64_t revoked_ms = s->sessions->hold.revoked_ms;
+    const int64_t moved_ms = s->sessions->hold.moved_ms;
     struct stamps *all = &s->sessions->stamps;
     uint8_t signature[HASH_BYTES];
     struct err ignored; /* a new mesh has no secret yet, and nothing to lose */
@@ -107,14 +109,15 @@ static int make_stamp(const struct server_state *s, uint64_t revision, struct er
     struct buf text;
 
     if (all->text[0] && all->revision == revision && all->agreed_ms == agreed_ms &&
-        all->revoked_ms == revoked_ms)
+        all->revoked_ms == revoked_ms && all->moved_ms == moved_ms)
         return 0;
     if (find_commit_time(s, (int64_t)revision, &at_ms, err))
         return -1;
     buf_init(&text, sizeof(all->text));
-    buf_printf(&text, "%s/%llu/%lld/%lld/%lld/%.*s/", store_epoch(s->store),
+    buf_printf(&text, "%s/%llu/%lld/%lld/%lld/%lld/%.*s/", store_epoch(s->store),
                (unsigned long long)revision, (long long)at_ms, (long long)agreed_ms,
-               (long long)revoked_ms, STR_ARG(digest_of(s, (int64_t)revision)));
+               (long long)revoked_ms, (long long)moved_ms,
+               STR_ARG(digest_of(s, (int64_t)revision)));
     if (sign(s, buf_str(&text), signature, &ignored) == 0)
         hex_encode(&text, signature, SIGNATURE_BYTES);
     str_fit(all->text, sizeof(all->text), buf_str(&text));
@@ -122,6 +125,7 @@ static int make_stamp(const struct server_state *s, uint64_t revision, struct er
     all->revision = revision;
     all->agreed_ms = agreed_ms;
     all->revoked_ms = revoked_ms;
+    all->moved_ms = moved_ms;
     return 0;
 }
 
@@ -169,7 +173,7 @@ bool session_may_be_behind(const struct session *x)
         return false;
     if (strcmp(x->hello.epoch, store_epoch(s->store)) != 0 || x->hello.store_seq == 0)
         return store_is_stale(s->store);
-    return x->hello.store_seq > published_seq(s);
+    return !x->report.predates_move && x->hello.store_seq > published_seq(s);
 }
 
 /* ---- reading ---- */
@@ -192,7 +196,7 @@ static bool read_stamp(const struct server_state *s, struct str text, struct sta
         !take_number(&rest, &out->at_ms))
         return false;
     out->is_signed = take_number(&rest, &out->agreed_ms) && take_number(&rest, &out->revoked_ms) &&
-                     str_cut(&rest, '/', &out->digest) &&
+                     take_number(&rest, &out->moved_ms) && str_cut(&rest, '/', &out->digest) &&
                      hex_decode(rest, theirs, sizeof(theirs)) &&
                      sign(s, str_sub(text, 0, text.n - rest.n), ours, &ignored) == 0 &&
                      hash_bytes_eq(theirs, ours, sizeof(theirs));
@@ -244,7 +248,8 @@ static bool has_moved_on(const struct session *x, const struct node *hello)
     struct str left = node_text(hello, "left"), epoch;
 
     if (strcmp(x->hello.epoch, store_epoch(store)) == 0)
-        return !store_is_shared(store) && x->hello.store_seq > store_alone_seq(store);
+        return !store_is_shared(store) && !x->report.predates_move &&
+               x->hello.store_seq > store_alone_seq(store);
     while (str_cut(&left, ',', &epoch)) {
         if (str_eq(epoch, str_from(store_epoch(store))))
             return true;
@@ -270,18 +275,37 @@ static int check_revocation(const struct server_state *s, const struct stamp *st
     return 0;
 }
 
+/* By how much the stamp's last move is later than the store's. The store decides here too. */
+static int compare_moves(const struct server_state *s, const struct stamp *stamp, int64_t *out_ms,
+                         struct err *err)
+{
+    int64_t own_ms = s->sessions->hold.moved_ms;
+
+    *out_ms = 0;
+    if (!stamp->is_signed || !str_eq(stamp->epoch, str_from(store_epoch(s->store))))
+        return 0;
+    if (stamp->moved_ms != own_ms && hold_move_read(s->store, &own_ms, err))
+        return -1;
+    *out_ms = stamp->moved_ms - own_ms;
+    return 0;
+}
+
+/* Another database may go on, so equal documents must not end the hold for its stamp. */
 static int check_stamp(const struct server_state *s, const struct stamp *stamp,
                        struct hold_row *row, struct err *err)
 {
+    int64_t later_ms;
     bool is_known;
 
-    if (is_in_history(s, stamp, &is_known, err) || check_revocation(s, stamp, row, err))
+    if (is_in_history(s, stamp, &is_known, err) || compare_moves(s, stamp, &later_ms, err) ||
+        check_revocation(s, stamp, row, err))
         return -1;
     row->revision = stamp->revision;
-    row->at_ms = MAX(stamp->at_ms, stamp->agreed_ms);
-    if (!is_known)
+    row->at_ms = MAX(MAX(stamp->at_ms, stamp->agreed_ms), stamp->moved_ms);
+    row->has_moved = later_ms > 0 || (later_ms < 0 && !is_known);
+    if (!is_known || row->has_moved)
         row->reason = stamp->is_signed ? HOLD_PROVEN : HOLD_CLAIMED;
-    if (row->reason == HOLD_PROVEN)
+    if (row->reason == HOLD_PROVEN && !row->has_moved)
         row->digest = stamp->digest;
     return 0;
 }
@@ -304,7 +328,7 @@ struct stamp_verdict hold_judge_stamp(const struct server_state *s, struct str t
 
     if (!read_stamp(s, text, &stamp) || !stamp.is_signed)
         return v;
-    v.order = MAX(MAX(stamp.at_ms, stamp.agreed_ms), stamp.revoked_ms) + 1;
+    v.order = MAX(MAX(stamp.at_ms, stamp.agreed_ms), MAX(stamp.revoked_ms, stamp.moved_ms)) + 1;
     v.holds = check_stamp(s, &stamp, &row, &ignored) || hold_counts(&s->sessions->hold, &row);
     v.is_lost = v.holds || row.reason != HOLD_NONE;
     v.is_witness = hold_is_witness(&s->sessions->hold, &row);
@@ -317,13 +341,14 @@ int session_check_history(struct session *x, const struct node *hello, struct er
     struct hold_row *row = &x->report.row;
     struct stamp stamp;
     struct err expired;
+    int64_t later_ms = 0;
 
     *row = (struct hold_row){.host = str_from(x->host_id), .revision = -1};
     row->is_witness = !node_is_true(hello, "started") && !hold_check_expiry(s, row->host, &expired);
     if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
         return 0;
     if (read_stamp(s, node_text(hello, "stamp"), &stamp)) {
-        if (check_stamp(s, &stamp, row, err))
+        if (check_stamp(s, &stamp, row, err) || compare_moves(s, &stamp, &later_ms, err))
             return -1;
     } else if (strcmp(x->hello.epoch, store_epoch(s->store)) == 0 &&
                node_uint(hello, "revision") > (uint64_t)revision_current(s->revisions)) {
@@ -333,8 +358,11 @@ int session_check_history(struct session *x, const struct node *hello, struct er
         str_fit(x->report.digest, sizeof(x->report.digest), row->digest);
         row->digest = str_from(x->report.digest);
     }
-    x->report.has_moved = has_moved_on(x, hello);
-    if (x->report.has_moved && !hold_counts(&s->sessions->hold, row))
+    x->report.predates_move = later_ms < 0;
+    if (!has_moved_on(x, hello))
+        return 0;
+    row->has_moved = true;
+    if (!hold_counts(&s->sessions->hold, row))
         row->reason = HOLD_MOVED;
     return 0;
 }

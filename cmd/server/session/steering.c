@@ -41,7 +41,7 @@ static void send_servers(void *arg, struct session *x)
     struct json_writer w;
     struct buf b;
 
-    if (x->report.has_moved && hold_is_on(s)) /* the agent must not forget the later servers */
+    if (x->report.row.has_moved && hold_is_on(s)) /* the agent must not forget the later servers */
         return;
     buf_init(&b, MESSAGE_BYTES + 2 * s->store_addresses.n);
     w = message_begin(&b, MESSAGE_SERVERS);
@@ -207,7 +207,8 @@ static void tick(struct task *t, unsigned notes)
     struct server_state *s = g->server;
     struct peer_status own;
     const struct placement_verdict v = judge(g, &own);
-    bool is_superseded = g->options.is_superseded(g->options.arg);
+    const bool is_superseded =
+        hold_follow_successor(&s->sessions->hold) || g->options.is_superseded(g->options.arg);
 
     (void)notes;
     tell_addresses(g);

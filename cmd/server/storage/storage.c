@@ -14,6 +14,7 @@
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "store/etcd/etcd_move.h"
+#include "store/records/hold_rows.h"
 #include "store/records/ledger.h"
 #include "store/records/server_rows.h"
 
@@ -183,7 +184,10 @@ static void hear_others(struct storage *st)
 static void end_move_back(struct storage *st)
 {
     struct arena a;
+    struct err err;
 
+    if (hold_move_write(st->server->store, loop_wall_ms(st->server->loop), &err))
+        log_warn("servers that return from before this move would keep their hosts: %s", err.text);
     close_engine(st);
     drop_member(st);
     st->key = (struct etcd_key){0};

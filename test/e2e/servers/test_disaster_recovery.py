@@ -3,13 +3,15 @@
 import json
 import shutil
 import signal
+import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor, TimeoutError
 
 import pytest
 
 from etcd import CLIENT_PORT
-from mesh import APP, Mesh, wait_until
+from fixtures.several_servers import confine
+from mesh import APP, PORT, Mesh, wait_until
 from servers import LINK_PORT, Servers
 
 pytestmark = pytest.mark.takes_long
@@ -198,6 +200,143 @@ def test_a_former_server_stops_after_a_restore_unless_that_was_forced(mesh, is_d
         (second.host.state / "superseded").unlink()
         second.start()
     wait_until("it goes on", lambda: apply(second, "later").returncode == 0, every=0.3)
+
+
+def save_disk(server):
+    """Of a server that is stopped. Returns what stops it and puts that disk back."""
+    saved = shutil.copytree(server.host.state, tempfile.mkdtemp(dir=server.mesh.dir), dirs_exist_ok=True)
+
+    def put_back():
+        server.kill()
+        shutil.rmtree(server.host.state)
+        shutil.copytree(saved, server.host.state)
+
+    return put_back
+
+
+def move_back_after_snapshots(servers, far_ahead=None):
+    """The first server goes on alone, and etcd forgets that. Returns what puts back that server's former disk."""
+    for server in reversed(servers.all):
+        server.stop()
+    put_back = save_disk(servers[0])
+    servers.etcd.snapshot(servers.mesh.dir / "snapshot")
+    servers[0].start().use()
+    assert servers.writer() is servers[0]
+    if far_ahead:  # that host learns of a place in the store which the snapshots will not reach soon
+        for _ in range(100):
+            assert servers[0].api("POST", "/v1/tokens", {})[0] == 201
+        servers.pin(far_ahead, servers[0])
+    done = servers[0].weft("server", "move", "--to", "sqlite")
+    assert done.returncode == 0, done.stderr
+    servers.etcd.restore(servers.mesh.dir / "snapshot")
+    return put_back
+
+
+def wait_problem(server, words):
+    wait_until(f"{server.name} says: {words}", lambda: words in str(server.problems()), 60, every=0.3)
+
+
+def check_followed(server, name, *hosts):
+    """A change at this server reaches the hosts."""
+    wait_until(f"{server.name} takes a change", lambda: apply(server, name).returncode == 0, 60, every=0.3)
+    for saved in (host.state / "agent/state.json" for host in hosts):
+        wait_until(f"{saved} has {name}", lambda s=saved: f"{name}.example" in s.read_text(), 60, every=0.2)
+    assert "server-diverged" not in server.get("/v1/status")["problemCodes"]
+
+
+def test_servers_from_before_a_move_back_send_their_hosts_on_and_can_join_again(mesh):
+    first, second, third = servers = Servers(mesh)
+    web = mesh.host("web").join()
+    missed = mesh.host("missed").join()
+    missed.agent.stop()
+    move_back_after_snapshots(servers)
+    wait_until("the host is back", lambda: servers.server_of(web))
+    first.nft(
+        "table inet blocked { chain in { type filter hook input priority 0; "
+        f"ip saddr != {web.ip4} tcp dport {PORT} reject with tcp reset; }}; }}"
+    )
+    second.start()
+    third.start()
+    while second.get("/v1/status")["storage"]["seq"] < first.get("/v1/status")["storage"]["seq"]:
+        second.weft("token", "create")
+    servers.pin(missed, second)
+    first.unblock()
+    for server in second, third:
+        wait_problem(server, f"server {server.name} accepts no hosts, because the mesh was moved")
+    assert "goes on at server s1" in (done := apply(second, "astray")).stdout + done.stderr
+    check_followed(first, "later", missed)
+
+    servers.etcd.move(first.host, "--prefix", "/again")
+    second.stop()
+    second.start()
+    wait_problem(second, "server s2 accepts no hosts")
+    for server in second, third:
+        server.stop()
+        flags = ("--replace", "--advertise", server.address, "--name", server.name)
+        done = server.weft("server", "join", servers.token(), *flags)
+        assert done.returncode == 0, done.stderr
+        server.start()
+    servers.wait_linked()
+    first.stop()
+    check_followed(second, "rejoined", missed, web)
+
+
+def test_a_host_that_has_seen_a_move_back_refuses_the_former_servers(mesh):
+    """No document changes after the snapshots, and the former servers do not reach the one that has gone on."""
+    first, second, third = servers = Servers(mesh)
+    web = mesh.host("web").join()
+    move_back_after_snapshots(servers)
+    wait_until("the host is back", lambda: servers.server_of(web))
+    first.stop()
+    second.start()
+    third.start()
+    wait_problem(second, "hosts have used a later database")
+    first.start()
+    check_followed(first, "later", web)
+
+
+@pytest.mark.parametrize("has_seen_move", [True, False])
+def test_a_server_from_a_move_back_that_was_undone_does_not_stop_the_others(mesh, has_seen_move):
+    first, second, third = servers = Servers(mesh)
+    web = mesh.host("web").join()
+    if not has_seen_move:
+        web.agent.stop()
+    undo = move_back_after_snapshots(servers, web if has_seen_move else None)
+    first.stop()
+    return_to_sqlite = save_disk(first)
+    undo()
+    for server in servers:
+        server.start()
+    if has_seen_move:
+        wait_problem(second, "then run weft agree")
+        assert apply(second, "held").returncode == 4
+        assert second.weft("agree").returncode == 0
+    else:
+        web.start_agent()
+    check_followed(second, "undone", web)
+
+    confine(servers, web, first if has_seen_move else second)
+    return_to_sqlite()
+    first.start(ready=False)
+    if not has_seen_move:
+        wait_problem(second, "server s2 accepts no hosts")
+        confine(servers, web, first)
+    wait_problem(first, "If that still runs, stop this server")
+    assert web.run("nft", "delete", "table", "inet", "confined").returncode == 0
+    wait_until("it goes on", lambda: "accepts no hosts" not in str(second.problems()), 60, every=0.3)
+    check_followed(second, "later", web)
+    assert not has_seen_move or "cut off" not in second.process.own_text()
+
+
+def test_an_agreement_overrules_a_move_back_that_no_host_has_seen(mesh):
+    first, second = servers = Servers(mesh, 2)
+    move_back_after_snapshots(servers)
+    second.start()
+    wait_problem(second, "To undo the move instead, stop s1, then run weft agree here")
+    wait_says(second, "sends its agents to the others")
+    wait_until("it agrees", lambda: second.weft("agree").returncode == 0, every=0.3)
+    wait_says(second, "this server accepts agents again")
+    check_followed(second, "later")
 
 
 def test_with_etcd_a_token_waits_for_the_hosts_after_a_start_unless_another_server_has_run_on(mesh):

@@ -149,7 +149,7 @@ void api_servers_problems(const struct api *api, const struct peer_query *peer_q
             problems_add(
                 p, PROBLEM_SERVER_DOWN,
                 "server %.*s runs without etcd. If the mesh was moved to sqlite there, stop the "
-                "servers that use etcd. If it is a snapshot of before the move to etcd, stop it, "
+                "servers that use etcd. If it is an outdated snapshot, stop it, "
                 "run weft server remove %.*s here, and add it with weft server join --replace",
                 STR_ARG(x->name), STR_ARG(x->name));
         else if (condition == SERVER_DOWN)
