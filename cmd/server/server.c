@@ -550,7 +550,7 @@ static const struct flag join_flags[] = {
     {"cert", 0, FLAG_TEXT, "FILE", "Client certificate for etcd (default: the same path as on the writer)."},
     {"key", 0, FLAG_TEXT, "FILE", "Its key (default: the same path as on the writer)."},
     {"token-file", 0, FLAG_TEXT, "FILE", "Read the token from a file."},
-    {"replace", 0, FLAG_SWITCH, NULL, "Move the files of a former server on this machine into a folder replaced-TIME first."},
+    {"replace", 0, FLAG_SWITCH, NULL, "Move the files of a former server on this machine into a folder replaced-TIME first. If the mesh still lists that server, it needs weft server remove."},
     {"ca-passphrase-file", 0, FLAG_TEXT, "FILE", "Passphrase of the authority's keys, if they have one: the first line of FILE."},
     {"state-dir", 0, FLAG_TEXT, "DIR", "Database and CA (default /var/lib/weft, or $WEFT_STATE_DIR)."},
     SERVER_OWNER_FLAG,

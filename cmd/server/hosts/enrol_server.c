@@ -59,11 +59,12 @@ static int check_room(const struct peers *peers, const struct applicant *x, stru
         bool has_name = str_eq(other->name, x->name);
 
         if (has_name || (x->link.n > 0 && str_eq(other->link, x->link)))
-            return err_set(err, ERR_CONFLICT,
-                           "server %.*s has this %s already: choose another with --%s, or if that "
-                           "server is gone: weft server remove %.*s",
-                           STR_ARG(other->name), has_name ? "name" : "address",
-                           has_name ? "name" : "link-advertise", STR_ARG(other->name));
+            return err_set(
+                err, ERR_CONFLICT,
+                "server %.*s has this %s already: to replace it, first run weft "
+                "server remove %.*s on another server. Otherwise choose another with --%s",
+                STR_ARG(other->name), has_name ? "name" : "address", STR_ARG(other->name),
+                has_name ? "name" : "link-advertise");
     }
     return 0;
 }
