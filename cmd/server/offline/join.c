@@ -234,7 +234,7 @@ static int check_ports(struct joining *j, struct err *err)
 {
     struct held_ports ports = {0};
     struct node *root;
-    int rc = join_cluster_check_disk(j->settings.state_dir, err) ||
+    int rc = own_member_check_disk(j->settings.state_dir, err) ||
              join_cluster_check(&j->member, j->offer, &ports, err) ||
              ask(j, REQUEST_TRY_PORTS, &root, err);
 

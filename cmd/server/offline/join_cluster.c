@@ -1,16 +1,14 @@
 #include "cmd/server/offline/join_cluster.h"
 
 #include <poll.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "cmd/server/storage/etcd_authority.h"
 #include "cmd/server/storage/port_checks.h"
 #include "mesh/format/node.h"
 
-#define VOTE_MS   90000
-#define LOOK_MS   200
-#define LOG_BYTES (UINT64_C(128) << 20) /* a new member reserves two files for its log */
+#define VOTE_MS 90000
+#define LOOK_MS 200
 
 /* A member may be one minor version ahead of the oldest, and never behind it. */
 static int check_version(struct str oldest, struct err *err)
@@ -27,19 +25,6 @@ static int check_version(struct str oldest, struct err *err)
                    "this machine has etcd %u.%u, and the cluster has %.*s: install %u.%u or %u.%u",
                    own / 100, own % 100, STR_ARG(oldest), theirs / 100, theirs % 100, theirs / 100,
                    theirs % 100 + 1);
-}
-
-int join_cluster_check_disk(const char *state_dir, struct err *err)
-{
-    struct statvfs fs;
-
-    if (statvfs(state_dir, &fs) || fs.f_blocks == 0 ||
-        (uint64_t)fs.f_bavail * fs.f_frsize >= LOG_BYTES)
-        return 0;
-    return err_set(err, ERR_CONFLICT,
-                   "a member of etcd needs %u MiB at once, and %s has no space for that: free "
-                   "some, for example by deleting the etcd in its folders replaced-TIME",
-                   (unsigned)(LOG_BYTES >> 20), state_dir);
 }
 
 int join_cluster_check(const struct own_member *m, const struct node *answer,

@@ -15,7 +15,6 @@ struct held_ports {
  * Then listen on this machine's ports, so that the servers can try them. */
 int join_cluster_check(const struct own_member *m, const struct node *answer,
                        struct held_ports *ports, struct err *err) MUST_USE;
-int join_cluster_check_disk(const char *state_dir, struct err *err) MUST_USE;
 void join_cluster_release(struct held_ports *ports);
 /* Write this machine's certificate from the authority in `answer`, and name it in the settings. */
 int join_cluster_certify(const struct own_member *m, const struct node *answer,

@@ -321,3 +321,9 @@ struct peer_call *peers_call_writer(struct peers *p, const struct peer_question 
     c->queue_until_ms = loop_now_ms(p->server->loop) + PEERS_WRITER_MS;
     return done ? &c->handle : NULL;
 }
+
+/* No server has this route, so the writer of any release answers at once. */
+struct peer_call *peers_await_writer(struct peers *p, peer_done_fn *done, void *arg)
+{
+    return peers_call_writer(p, &(struct peer_question){.route = "none"}, done, arg);
+}

@@ -155,6 +155,8 @@ struct peer_call *peers_call_writer(struct peers *p, const struct peer_question 
                                     peer_done_fn *done, void *arg);
 struct peer_call *peers_call(struct peers *p, struct str server, const struct peer_question *q,
                              peer_done_fn *done, void *arg);
+/* Ends when a writer is reached, or after PEERS_WRITER_MS. The answer means nothing. */
+struct peer_call *peers_await_writer(struct peers *p, peer_done_fn *done, void *arg);
 /* One answer for each server of peers_at, live or not. A silent server has an error that names it.
  */
 struct peer_call *peers_ask_all(struct peers *p, const struct peer_question *q, peers_done_fn *done,

@@ -159,7 +159,8 @@ int managed_etcd_create(struct managed_etcd *m, struct err *err)
     own_member_plan(own, &m->server->settings);
     own->name = arena_printf(&own->arena, "%016llx", (unsigned long long)random_u64()).p;
     arena_init(&a);
-    rc = etcd_authority_create(&a, &authority, err) ||
+    rc = own_member_check_disk(m->server->settings.state_dir, err) ||
+         etcd_authority_create(&a, &authority, err) ||
          etcd_authority_store(m->server->store, &authority, err) || managed_etcd_certify(m, err) ||
          begin_member(m, 0,
                       arena_printf(&a, "%s=%s", own->name,

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cmd/server/state/settings.h"
+#include "cmd/server/storage/storage.h"
 #include "mesh/base/version.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/format/json.h"
@@ -23,6 +24,7 @@
 #define PROGRAM     "etcd"
 #define OLDEST      304u
 #define VERSION_MS  5000
+#define LOG_BYTES   (UINT64_C(128) << 20) /* a new member reserves two files for its log */
 #define FILE_BYTES  (64u << 10)
 #define DATA_PREFIX "data-"
 
@@ -252,6 +254,16 @@ int own_member_check_machine(const struct own_member *m, struct err *err)
         close(fd);
     }
     return 0;
+}
+
+int own_member_check_disk(const char *state_dir, struct err *err)
+{
+    if (storage_has_room(state_dir, LOG_BYTES))
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "a member of etcd needs %u MiB at once, and %s has no space for that: free "
+                   "some, for example by deleting the etcd in any folders replaced-TIME there",
+                   (unsigned)(LOG_BYTES >> 20), state_dir);
 }
 
 /* ---- the folder ---- */

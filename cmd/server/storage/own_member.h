@@ -72,6 +72,7 @@ bool own_member_was_refused(const struct own_member *m, struct buf *why);
 /* Listen on the port at this distance. Returns a descriptor, or -1. */
 int own_member_listen(const struct own_member *m, unsigned distance, struct err *err) MUST_USE;
 int own_member_check_machine(const struct own_member *m, struct err *err) MUST_USE; /* all that */
+int own_member_check_disk(const char *state_dir, struct err *err) MUST_USE; /* for a new member */
 
 bool own_member_is_wanted(const struct own_member *m);
 int own_member_set_wanted(const struct own_member *m, bool is_wanted, struct err *err) MUST_USE;

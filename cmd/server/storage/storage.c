@@ -18,13 +18,14 @@
 #include "store/records/ledger.h"
 #include "store/records/server_rows.h"
 
-#define START_MS   2000 /* the server starts without etcd after so long */
-#define MOVED_MS   4000
-#define CREATE_MS  20000 /* for a new member to answer */
-#define AWAIT_MS   100
-#define LOOK_MS    1000
-#define HEAR_MS    50
-#define HEAR_LOOKS 40 /* a server that starts waits so often for the others, before it stands */
+#define START_MS    2000 /* the server starts without etcd after so long */
+#define MOVED_MS    4000
+#define CREATE_MS   20000 /* for a new member to answer */
+#define AWAIT_MS    100
+#define LOOK_MS     1000
+#define HEAR_MS     50
+#define HEAR_LOOKS  40 /* a server that starts waits so often for the others, before it stands */
+#define LEAVE_BYTES (UINT64_C(4) << 20) /* ample for the transactions that end a move back */
 
 /* The engine of a mesh that has left etcd stays until it has told the observers. */
 enum { NOTE_LOOK = 1, NOTE_ROLE = 2, NOTE_CHECKED = 4 };
@@ -736,6 +737,13 @@ int storage_move_to_sqlite(struct storage *st, struct err *err)
                        "the server that goes on alone must be the writer: run this on %s, or stop "
                        "the other servers first",
                        writer->name);
+    /* The other servers stop as soon as etcd has the move, even if this one cannot store it. */
+    if (!storage_has_room(st->server->settings.state_dir, LEAVE_BYTES))
+        return err_set(err, ERR_FULL,
+                       "nothing was changed: server %s needs %u MiB in %s to go on alone; free "
+                       "some space",
+                       st->server->name, (unsigned)(LEAVE_BYTES >> 20),
+                       st->server->settings.state_dir);
     return etcd_store_leave(st->etcd, err);
 }
 

@@ -85,6 +85,9 @@ int storage_check_removal(const struct storage *st, struct str server_id, struct
 /* Fail unless all servers run. The error says "so" and the `consequence`. */
 int storage_check_all_live(struct store *store, const char *consequence, struct err *err);
 
+/* Does the disk of the folder have so much free space? True if that is not known. */
+bool storage_has_room(const char *dir, uint64_t bytes);
+
 /* The members of an open object. */
 void storage_write_status(struct storage *st, struct json_writer *w);
 void storage_problems(struct storage *st, struct problems *p);

@@ -270,6 +270,13 @@ static void add_trouble(const struct storage *st, const struct etcd_status *stat
     }
 }
 
+bool storage_has_room(const char *dir, uint64_t bytes)
+{
+    struct statvfs fs;
+
+    return statvfs(dir, &fs) || fs.f_blocks == 0 || (uint64_t)fs.f_bavail * fs.f_frsize >= bytes;
+}
+
 static void add_low_disk(const struct server_state *s, struct problems *p)
 {
     struct statvfs fs;

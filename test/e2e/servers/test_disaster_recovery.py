@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor, TimeoutError
 import pytest
 
 from etcd import CLIENT_PORT
-from fixtures.several_servers import confine
+from fixtures.several_servers import confine, small_disk
 from mesh import APP, PORT, Mesh, wait_until
 from servers import LINK_PORT, Servers
 
@@ -117,6 +117,32 @@ def test_a_move_back_strands_no_host_unasked_and_speaks_of_the_root_key(mesh):
     wait_until("the other server stops", lambda: not first.process.alive())
     for text in first.process.text(), first.weft("server", "run").stderr:
         assert "at server s2 alone" in text and f"{first.host.state}/ca/root.key may be the only copy" in text
+
+
+def test_a_move_back_on_a_full_disk_changes_nothing(mesh):
+    servers = Servers(mesh)
+    first = servers[0]
+    for server in servers:
+        server.stop()
+    with small_disk(first.host.state, 16):
+        first.start()
+        assert servers.writer() is first
+        servers[1].start()
+        servers[2].start()
+        servers.wait_linked()
+        first.host.run(f"cat /dev/zero >{first.host.state}/filler")
+        done = first.weft("server", "move", "--to", "sqlite")
+        assert done.returncode and "nothing was changed" in done.stderr and "free some" in done.stderr, done
+        wait_until("a change", lambda: apply(servers[1], "after").returncode == 0, every=0.3)
+        assert len(servers.working()) == 3
+
+
+def test_a_move_back_waits_for_the_election_after_a_crash_of_the_writer(mesh):
+    servers = Servers(mesh, 2)
+    writer, (other,) = servers.writer(), servers.followers()
+    writer.kill()
+    done = other.weft("server", "move", "--to", "sqlite")
+    assert done.returncode == 0 and f"server {writer.name} stops" in done.stdout, done
 
 
 def test_a_restore_is_refused_while_another_server_runs(mesh):

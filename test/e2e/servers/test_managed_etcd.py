@@ -15,6 +15,7 @@ import pytest
 from cluster import CLIENT_PORT, PEER_PORT, Cluster, etcdctl, member_file, must
 from cryptography import x509
 from fixtures.managed_etcd import apply, problem
+from fixtures.several_servers import small_disk
 from mesh import PORT, Mesh, binary, wait_until
 from relays import relay
 from servers import LINK_PORT, Server, Servers
@@ -233,6 +234,14 @@ def test_a_join_without_space_for_etcd_keeps_its_token(mesh):
         assert "has no space" in said and "still valid" in said
     finally:
         subprocess.run(["umount", "--lazy", second.host.state], check=True)
+
+
+def test_a_move_without_space_for_etcd_names_the_disk(mesh):
+    with small_disk((host := mesh.host("control")).state, 24):
+        mesh.server()
+        said = host.weft("server", "move", "--to", "etcd").stderr
+        assert "needs 128 MiB" in said and "has no space" in said, said
+        assert mesh.api("GET", "/v1/status")[1]["storage"]["engine"] == "sqlite"
 
 
 def test_a_certificate_that_has_ended_is_renewed_without_etcd(mesh):

@@ -26,7 +26,7 @@ const struct request_member api_move_body[] = {
     {0},
 };
 
-/* A move, or a rotation of the key, goes on if its caller leaves. */
+/* A move, or a rotation of the key, goes on if its caller leaves after it has begun. */
 struct move {
     struct api *api;
     struct serve_request *r; /* NULL: the caller has left */
@@ -34,6 +34,7 @@ struct move {
     struct ledger_audit audit;
     struct str stopped[PEERS_MAX]; /* the names of the servers that a move back ends */
     size_t stopped_count;
+    struct peer_call *election; /* that a move back waits for */
 };
 
 static void on_gone(struct serve_request *r)
@@ -122,15 +123,46 @@ static int start_move(struct api_call *c, const struct move_body *b, struct move
     return storage_move_to_etcd(c->api->storage, &s, on_moved, m, err);
 }
 
-static int move_back(struct api_call *c, const struct move_body *b, struct move *m, struct err *err)
+static void go_on_alone(struct move *m)
 {
-    const struct peers *peers = c->server->peers;
+    const struct peers *peers = m->api->server->peers;
+    struct err err;
 
-    if (!b->force && store_is_writer(c->server->store) && api_check_going_alone(c, err))
-        return -1;
     for (size_t i = 1; i < peers_count(peers); i++)
         m->stopped[m->stopped_count++] = arena_str(&m->arena, peers_at(peers, i)->name);
-    return storage_move_to_sqlite(c->api->storage, err);
+    on_moved(m, storage_move_to_sqlite(m->api->storage, &err) ? &err : NULL);
+}
+
+static void on_elected(void *arg, const struct peer_answer *unused)
+{
+    (void)unused; /* the move says who the writer is, or that there is none */
+    go_on_alone(arg);
+}
+
+static void cancel_wait(struct serve_request *r)
+{
+    struct move *m = r->user;
+
+    peers_cancel(m->election);
+    free_move(m);
+}
+
+/* Without a writer, this server may become the next one. */
+static void move_back(struct api_call *c, const struct move_body *b, struct move *m)
+{
+    const bool has_writer = peers_reach_writer(c->server->peers);
+    struct err err;
+
+    if (!b->force && (!has_writer || store_is_writer(c->server->store)) &&
+        api_check_going_alone(c, &err)) {
+        on_ended(m, &err);
+    } else if (has_writer) {
+        go_on_alone(m);
+    } else {
+        m->election = peers_await_writer(c->server->peers, on_elected, m);
+        c->r->user = m;
+        c->r->on_gone = cancel_wait;
+    }
 }
 
 static int read_move(struct api_call *c, struct move_body *b, struct err *err)
@@ -161,7 +193,7 @@ void api_move_storage(struct api_call *c)
     m->audit.object = STR("sqlite");
     rc = read_move(c, &b, &err);
     if (rc == 0 && str_eq(b.to, STR("sqlite"))) {
-        on_moved(m, move_back(c, &b, m, &err) ? &err : NULL);
+        move_back(c, &b, m);
     } else if (rc == 0 && storage_is_managed(c->api->storage) && !has_settings(&b)) {
         on_ended(m, NULL); /* it is there already */
     } else if (rc || start_move(c, &b, m, &err)) {
