@@ -181,14 +181,25 @@ static void hear_others(struct storage *st)
     }
 }
 
+/* Servers that return from before the move are recognized by its time (session/hold.h). */
+static void record_move(struct storage *st)
+{
+    struct err err;
+
+    st->must_record_move =
+        hold_move_write(st->server->store, loop_wall_ms(st->server->loop), &err) != 0;
+    if (!st->must_record_move)
+        return;
+    log_error("the time of the move cannot be stored, trying again: %s", err.text);
+    timer_in(&st->timer, LOOK_MS);
+}
+
 /* Without the key, nobody can read what remains in etcd. */
 static void end_move_back(struct storage *st)
 {
     struct arena a;
-    struct err err;
 
-    if (hold_move_write(st->server->store, loop_wall_ms(st->server->loop), &err))
-        log_warn("servers that return from before this move would keep their hosts: %s", err.text);
+    record_move(st);
     close_engine(st);
     drop_member(st);
     st->key = (struct etcd_key){0};
@@ -279,6 +290,8 @@ static void run(struct task *t, unsigned notes)
     }
     if ((notes & NOTE_ROLE) && st->etcd && !store_is_shared(st->server->store))
         end_move_back(st);
+    else if (st->must_record_move)
+        record_move(st);
     if (!storage_settings(st) || !st->ports)
         return;
     log_changes(st);

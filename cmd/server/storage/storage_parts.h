@@ -20,6 +20,7 @@ struct storage {
     struct task task;
     struct timer timer;
     struct store_observer observer;
+    bool must_record_move; /* it has left etcd, and the store lacks the time of that */
     enum etcd_trouble logged_trouble;
     bool logged_as_writer;
     int looks_left; /* while the engine is held */
