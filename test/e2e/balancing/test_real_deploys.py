@@ -14,6 +14,7 @@ import machine
 import nginx
 import pytest
 import runtimes
+import sweeps
 from fixtures.guides import GUIDES, steps
 from mesh import APPS, PATIENCE, PYTHON, ROOT, Mesh, binary, wait_until
 from npm import ENV, npm_modules  # noqa: F401 (a fixture)
@@ -171,7 +172,7 @@ def test_a_bad_build_reaches_one_of_ten_hosts(m):
         assert not failures(deploy_all(bad, "api", "systemctl restart api"))
 
 
-def test_none_of_fifty_good_deploys_is_stopped(m):
+def test_no_good_deploy_is_stopped(m):
     """Each has a cold start. One scanner calls the service, and another only the first instance."""
     with (
         api_on(m, m.webs),
@@ -179,10 +180,10 @@ def test_none_of_fifty_good_deploys_is_stopped(m):
         calls(m["caller"], "api:8000/wp-login.php", "GET") as scanned,
         calls(m["caller"], f"{m.webs[0].ip4}:8000/admin.php", "GET"),
     ):
-        for seconds in (1, 2, 4, 2, 1):
+        for seconds in sweeps.some((1, 2, 4, 2, 1), 2, "cold starts"):
             install(m.webs, f"COLD={seconds}")
             assert not failures(deploy_all(m.webs, "api", "systemctl restart api", watch="5s"))
-    print(f"\nfifty deploys: {results}; the scanner: {scanned}")
+    print(f"\ngood deploys: {results}; the scanner: {scanned}")
     assert set(results) == {"ok"} and set(scanned) == {"GET 404"}
 
 

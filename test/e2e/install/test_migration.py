@@ -8,6 +8,7 @@ import subprocess
 import time
 
 import pytest
+import sweeps
 from conftest import IS_LONG
 from machine import Site
 from mesh import APPS, PATIENCE, ROOT, Process, wait_until
@@ -16,7 +17,7 @@ from programs import ALL, FEW, HOSTS, files, write
 PROGRAMS = ALL if IS_LONG else FEW
 PLACES = {} if IS_LONG else {"app": "pg2", "rd1": "pg1", "rd2": "pg2", "mail": "web"}  # several on one machine
 MACHINES = [h for h in HOSTS if h not in PLACES and (IS_LONG or h not in ("my1", "my2", "cache", "mq"))]
-REQUESTS = 20 if IS_LONG else 3  # of each case, after each change
+REQUESTS = sweeps.size(3, 20) if IS_LONG else 3  # of each case, after each change
 WAITED = 5000  # milliseconds: what a proxy waits for first bytes that do not come
 STRICT = (ROOT / "docs/examples/strict.yaml").read_text()
 
@@ -132,7 +133,7 @@ def test_programs_join_without_a_failed_call(which):
             p.fail_over()
         assert load.faults(but="redis") == [], "another master of Redis"
 
-        for name in MACHINES:
+        for name in sweeps.some(MACHINES, 4, "restarts") if IS_LONG else MACHINES:
             town[name].must("systemctl", "restart", "weft-agent")
             assert load.faults() == [], f"the agent of {name} was restarted"
         town.check()

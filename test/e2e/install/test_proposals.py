@@ -1,7 +1,7 @@
 """Registering a program as `weft service discover` proposes does it no harm.
 
 Two networks have the same hosts, names and addresses, and weft runs in only one of them. In each, `server` runs all
-programs of proposals.toml. Their clients call now and then for WATCH_SECONDS (600): from that host, from a member of
+programs of proposals.toml. Their clients call now and then for WATCH_SECONDS: from that host, from a member of
 the mesh, and from a host outside it. The results and the programs' logs must be the same in both networks.
 """
 
@@ -18,13 +18,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import debian
 import pytest
+import sweeps
 from machine import Site, package
 from mesh import PATIENCE, Failed, binary, wait_until
 
 pytestmark = pytest.mark.takes_long
 
 PROGRAMS = tomllib.loads(pathlib.Path(__file__).with_name("proposals.toml").read_text())
-SECONDS, ROUNDS = int(os.environ.get("WATCH_SECONDS", 600)), 3
+SECONDS, ROUNDS = int(os.environ.get("WATCH_SECONDS", sweeps.size(120, 600))), 3
 CALLERS = {
     "localhost": ("server", "127.0.0.1"),
     "server": ("server", "server.lan.test"),
