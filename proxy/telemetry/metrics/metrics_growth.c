@@ -121,7 +121,7 @@ void metrics_growth_read(struct retired_series *r, struct str text, int64_t now_
         struct series s = {0};
 
         if (read_series(line, &s))
-            retired_add(r, &s, now_ms);
+            retired_add_live(r, &s, now_ms);
     }
     retired_unlock(r);
 }

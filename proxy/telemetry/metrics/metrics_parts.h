@@ -46,6 +46,8 @@ void retired_lock(struct retired_series *r);
 void retired_unlock(struct retired_series *r);
 /* Keep the counts of a series that its worker drops. The lock must be held. */
 void retired_add(struct retired_series *r, struct series *s, int64_t now_ms);
+/* The same for counts of another process, which stay on the page until they are idle. */
+void retired_add_live(struct retired_series *r, struct series *s, int64_t now_ms);
 
 /* Return the next series of a sum, or NULL. `at` begins at 0. */
 struct series *metrics_sum_each(const struct metrics_sum *m, size_t *at);

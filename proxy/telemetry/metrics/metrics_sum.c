@@ -52,8 +52,9 @@ static void sum_histogram(struct histogram *to, struct histogram *from)
 struct total {
     struct series series; /* `next` is unused */
     /* of a retired one */
-    uint64_t scrapes; /* how many had begun when it was last added to */
-    bool has_live;    /* at the last scrape, a worker still counted under these labels */
+    uint64_t scrapes;      /* how many had begun when it was last added to */
+    int64_t live_until_ms; /* it is shown so long, as if a worker had it */
+    bool has_live;         /* at the last scrape, a worker still counted under these labels */
 };
 
 static struct str key_of(const struct series *s)
@@ -172,7 +173,7 @@ static void make_room(struct retired_series *r)
     }
 }
 
-void retired_add(struct retired_series *r, struct series *s, int64_t now_ms)
+static struct total *add_total(struct retired_series *r, struct series *s, int64_t now_ms)
 {
     struct total *t;
 
@@ -182,6 +183,17 @@ void retired_add(struct retired_series *r, struct series *s, int64_t now_ms)
     sum_series(&t->series, s, s->metrics);
     t->series.changed_ms = now_ms;
     t->scrapes = r->scrapes;
+    return t;
+}
+
+void retired_add(struct retired_series *r, struct series *s, int64_t now_ms)
+{
+    (void)add_total(r, s, now_ms);
+}
+
+void retired_add_live(struct retired_series *r, struct series *s, int64_t now_ms)
+{
+    add_total(r, s, now_ms)->live_until_ms = now_ms + METRICS_IDLE_MS;
 }
 
 /* An unknown scraper replaces the one that has not asked for longest. */
@@ -223,7 +235,7 @@ static void add_retired(struct map *totals, struct retired_series *r, int64_t no
         unsigned metrics = t->series.metrics;
 
         t->has_live = live != NULL;
-        if (t->scrapes < delivered)
+        if (t->scrapes < delivered && now_ms >= t->live_until_ms)
             metrics &= live ? live->series.metrics : 0;
         if (metrics)
             sum_series(&total_for(totals, &t->series)->series, &t->series, metrics);

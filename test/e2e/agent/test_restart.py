@@ -124,6 +124,8 @@ def test_the_traffic_of_an_old_process_is_counted_once_and_stays(m):
     assert talk.say("two") == "two"
     talk.process.stop()
     wait_until("the first agent ends with its last connection", lambda: not first.alive())
+    wait_until("the next agent has the counts", lambda: counted("connections_closed") == 1)
+    assert [counted("connections_closed") for _ in range(3)] == [1, 1, 1]
     again = Talk(m["shop"], h)
     assert again.say("three") == "three"
     again.process.stop()
