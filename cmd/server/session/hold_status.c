@@ -173,10 +173,12 @@ static struct str describe_revocations(const struct hold *h, const struct summar
 
 static struct str describe_successor(const struct peer_server *x, struct arena *a)
 {
-    return arena_printf(a,
-                        "the mesh was moved, and goes on at server %.*s: stop this server. To undo "
-                        "the move instead, stop %.*s, then run weft agree here",
-                        STR_ARG(x->name), STR_ARG(x->name));
+    return arena_printf(
+        a,
+        "the mesh was moved, and goes on at server %.*s: stop this server. To undo "
+        "the move instead, stop %.*s, wait until the hosts have connected, and then "
+        "run weft agree here",
+        STR_ARG(x->name), STR_ARG(x->name));
 }
 
 /* ---- the API ---- */

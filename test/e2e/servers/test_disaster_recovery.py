@@ -358,7 +358,7 @@ def test_an_agreement_overrules_a_move_back_that_no_host_has_seen(mesh):
     first, second = servers = Servers(mesh, 2)
     move_back_after_snapshots(servers)
     second.start()
-    wait_problem(second, "To undo the move instead, stop s1, then run weft agree here")
+    wait_problem(second, "To undo the move instead, stop s1, wait until the hosts have connected, and then run")
     wait_says(second, "sends its agents to the others")
     wait_until("it agrees", lambda: second.weft("agree").returncode == 0, every=0.3)
     wait_says(second, "this server accepts agents again")
