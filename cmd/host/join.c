@@ -293,8 +293,8 @@ static bool is_same_mesh(struct join *j)
     return is;
 }
 
-/* The stamp is how a server learns that it has older rules than this host, so it outlasts a join of
- * the same mesh. Another mesh would take it for a loss, also one under the same root. */
+/* The stamp is how a server learns that it has older rules than this host, so it outlasts a join.
+ * Another mesh must not take it for a loss, even one under the same root. */
 static void carry_over_stamp(struct join *j, const struct node *answer)
 {
     const char *trust_domain = j->before.trust_domain;
@@ -305,7 +305,7 @@ static void carry_over_stamp(struct join *j, const struct node *answer)
         (!trust_domain || str_eq(node_text(answer, "trustDomain"), str_from(trust_domain)));
 
     cert_free(roots);
-    stamp_reset(j->state_dir, stays);
+    stamp_reset(j->state_dir, stays ? STR_NONE : node_text(answer, "hostId"));
 }
 
 /* `servers`: where they are, separated by commas. */

@@ -53,7 +53,7 @@ void commit_write_state(const struct link *l, struct json_writer *w)
 
     json_cstr(w, "epoch", a->epoch ? a->epoch : "");
     json_uint(w, "revision", a->revision);
-    json_str_if(w, "stamp", l->stamp.text);
+    json_str_if(w, stamp_is_foreign(&l->stamp) ? "foreignStamp" : "stamp", l->stamp.text);
     json_str_if(w, "left", l->stamp.left);
     json_uint(w, "storeSeq", stamp_store_seq(&l->stamp, str_from(a->epoch)));
     find_sum(&a->held, sum);

@@ -12,13 +12,50 @@ static const struct state_file file = {
     .if_unsaved = "after a restart, a server with an older database may go unnoticed",
 };
 
+static const struct state_file mark_file = {
+    .name = "stamp-mark.json",
+    .max_bytes = 4096,
+    .if_unusable = "a stamp of another mesh may be taken for one of this mesh",
+    .if_unsaved = "the server may take the stamp of the former mesh for lost rules",
+};
+
+static struct str load_mark(struct state_dir *files)
+{
+    struct state_json saved;
+    const struct str mark = str_copy(node_text(state_file_load(files, &mark_file, &saved), "mark"));
+
+    state_json_done(&saved);
+    return mark;
+}
+
+static void save_mark(struct state_dir *files, struct str mark)
+{
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+
+    buf_init(&text, mark_file.max_bytes);
+    json_object(&w, NULL);
+    json_str(&w, "mark", mark);
+    json_end(&w);
+    (void)state_file_save(files, &mark_file, &text, NULL); /* it reports a failure */
+    buf_done(&text);
+}
+
+bool stamp_is_foreign(const struct stamp *s)
+{
+    return !str_eq(s->mark, s->host_mark);
+}
+
 void stamp_load(struct stamp *s, struct state_dir *files)
 {
     struct state_json saved;
     const struct node *root = state_file_load(files, &file, &saved);
 
-    *s = (struct stamp){.files = files};
-    s->text = str_copy(root ? node_text(root, "stamp") : STR_NONE);
+    *s = (struct stamp){.files = files, .host_mark = load_mark(files)};
+    s->text = str_copy(node_text(root, "stamp"));
+    s->mark = str_copy(s->text.n > 0 ? node_text(root, "mark") : s->host_mark);
+    if (stamp_is_foreign(s))
+        root = NULL;
     s->epoch = str_copy(node_text(root, "epoch"));
     s->left = str_copy(node_text(root, "left"));
     s->has_stopped = node_is_true(root, "stopped");
@@ -32,6 +69,8 @@ void stamp_done(struct stamp *s)
     str_free(s->text);
     str_free(s->epoch);
     str_free(s->left);
+    str_free(s->mark);
+    str_free(s->host_mark);
 }
 
 void stamp_retry(struct stamp *s)
@@ -45,6 +84,7 @@ void stamp_retry(struct stamp *s)
     w = json_writer(&text);
     json_object(&w, NULL);
     json_str(&w, "stamp", s->text);
+    json_str_if(&w, "mark", s->mark);
     json_str_if(&w, "left", s->left);
     json_flag(&w, "stopped", s->has_stopped);
     if (s->store_seq) {
@@ -56,15 +96,17 @@ void stamp_retry(struct stamp *s)
     buf_done(&text);
 }
 
-void stamp_reset(const char *state_dir, bool keeps_stamp)
+void stamp_reset(const char *state_dir, struct str new_mark)
 {
     struct state_dir *files = state_dir_new(state_dir);
-    struct stamp old = {0};
+    struct stamp old;
 
-    if (keeps_stamp)
-        stamp_load(&old, files);
+    stamp_load(&old, files);
+    if (new_mark.n > 0)
+        save_mark(files, new_mark);
     if (old.text.n > 0)
-        stamp_retry(&(struct stamp){.files = files, .text = old.text, .is_unsaved = true});
+        stamp_retry(&(struct stamp){
+            .files = files, .text = old.text, .mark = old.mark, .is_unsaved = true});
     else
         state_file_remove(files, file.name);
     stamp_done(&old);
@@ -77,6 +119,8 @@ void stamp_set(struct stamp *s, struct str text)
         return;
     str_free(s->text);
     s->text = str_copy(text);
+    str_free(s->mark);
+    s->mark = str_copy(s->host_mark);
     s->is_unsaved = true;
     stamp_retry(s);
 }

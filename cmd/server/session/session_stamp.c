@@ -347,7 +347,8 @@ int session_check_history(struct session *x, const struct node *hello, struct er
     row->is_witness = !node_is_true(hello, "started") && !hold_check_expiry(s, row->host, &expired);
     if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
         return 0;
-    if (read_stamp(s, node_text(hello, "stamp"), &stamp)) {
+    if (read_stamp(s, node_text(hello, "stamp"), &stamp) ||
+        (read_stamp(s, node_text(hello, "foreignStamp"), &stamp) && stamp.is_signed)) {
         if (check_stamp(s, &stamp, row, err) || compare_moves(s, &stamp, &later_ms, err))
             return -1;
     } else if (strcmp(x->hello.epoch, store_epoch(s->store)) == 0 &&

@@ -1,6 +1,7 @@
 """After a restore or a snapshot, hosts keep their rules until the documents are back or an administrator agrees."""
 
 import json
+import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor, TimeoutError
 
@@ -336,18 +337,38 @@ def test_hosts_that_join_again_keep_their_rules(m, way):
     assert is_denied(m, "/secret")
 
 
-def test_a_host_from_another_mesh_holds_nothing_back():
+@pytest.mark.parametrize("runs", [False, True], ids=["stopped", "running"])
+def test_a_host_from_another_mesh_holds_nothing_back(runs):
     with Mesh() as m:
         m.server()
         host = m.host("web").join()
         m.apply(deny("secret", "/secret"))
-        host.agent.stop()
-        m.server_process.stop()
+        if not runs:
+            host.agent.stop()
         m.server("other")
         must(host.weft("join", m.token(), "--name", "web", "--again"))
+        host.agent.stop()  # a running agent saves its stamp again
         host.start_agent()
         m.apply(deny("other", "/other"))
         assert "behind" not in problems(m)
+
+
+def test_a_host_that_knows_no_root_of_a_restored_server_still_shows_what_it_has_lost():
+    with Mesh() as m:
+        m.server()
+        must(m.control.weft("backup", backup := m.dir / "before"))
+        must(m.control.weft("ca", "rotate", "--root", "--wait"))
+        host = m.host("web").join()
+        m.apply(deny("secret", "/secret"))
+        host.agent.stop()
+        m.server_process.stop()
+        shutil.rmtree(m.control.state)
+        m.control.state.mkdir()
+        must(m.control.weft("restore", backup))
+        m.start_server()
+        must(host.weft("join", m.token(), "--name", "web", "--again"))
+        host.start_agent(ready=False)
+        wait_until("status names the host", lambda: re.search(r"behind.*\bweb\b", problems(m)))
 
 
 @each_way
