@@ -48,7 +48,7 @@ static const struct {
         {"hello",
          {"version:string features:array host:string address:string addressIsSet:boolean "
           "network:string metricsPort:number epoch:string revision:number stamp:string "
-          "started:boolean stopped:boolean left:string hybridGroup:boolean "
+          "foreignStamp:string started:boolean stopped:boolean left:string hybridGroup:boolean "
           "storeSeq:number sum:string ejections:string subscriptions:array "
           "services:array sketch:string ejectionSketch:string listings:boolean tlsLibrary:string",
           NULL}},
