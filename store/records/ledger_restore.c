@@ -556,10 +556,27 @@ int ledger_readmit_host(struct store *s, struct str row, const struct ledger_aud
     return readmit(s, row, has_joined_since_backup, audit, a, err);
 }
 
+/* A snapshot has lost the use of the token together with the host. */
+static int repeat_use(struct store *s, struct str row, struct arena *a, struct err *err)
+{
+    struct registry_host h;
+    struct ledger_token t;
+    int64_t seq = 0;
+
+    if (registry_decode_host(row, a, &h, err) ||
+        (h.token.n > 0 && ledger_get_token(s, h.token, a, &t, &seq, err)))
+        return -1;
+    if (seq == 0 || t.uses_left <= 0)
+        return 0;
+    t.uses_left--;
+    t.used_ms = MAX(t.used_ms, h.created_ms);
+    return write_token(s, &t, err);
+}
+
 int ledger_readmit_forgotten_host(struct store *s, struct str row, const struct ledger_audit *audit,
                                   struct arena *a, struct err *err)
 {
-    return readmit(s, row, is_unknown_to_log, audit, a, err);
+    return readmit(s, row, is_unknown_to_log, audit, a, err) ? -1 : repeat_use(s, row, a, err);
 }
 
 int ledger_carry_over(struct store *s, struct store *before, const struct ledger_audit *audit,

@@ -835,6 +835,25 @@ TEST(a_snapshot_takes_back_only_a_host_that_its_audit_log_does_not_know)
     }
 }
 
+TEST(a_host_that_a_snapshot_takes_back_uses_its_token_again)
+{
+    struct world w = world_open(), before = world_open();
+    struct ledger_token t = token_of("t", 1);
+    struct ledger_join first = join_of(&before, "t", 1), second = join_of(&w, "t", 2);
+    struct registry_host h;
+
+    add_token(&before, &t);
+    add_token(&w, &t);
+    first.now_ms += 1000;
+    test_ok(spend(&before, &first, &h, NULL), &before.err, __FILE__, __LINE__);
+    OK(ledger_readmit_forgotten_host(w.store, registry_encode_host(&before.arena, &h), &by_alice,
+                                     &w.arena, &w.err));
+    CHECK_INT(spend(&w, &second, &h, NULL), -1);
+    CHECK_TEXT(w.err.text, "token t was used already (1 of 1): make a new one");
+    world_close(&w);
+    world_close(&before);
+}
+
 TEST(a_host_that_came_back_after_a_restore_stays_out_when_it_is_removed)
 {
     struct world w = world_open(), before = world_open();
