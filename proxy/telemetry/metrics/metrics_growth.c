@@ -118,7 +118,7 @@ void metrics_growth_read(struct retired_series *r, struct str text, int64_t now_
 
     retired_lock(r);
     while (str_cut(&text, '\n', &line)) {
-        struct series s = {0};
+        struct series s = {.kind = SERIES_HTTP};
 
         if (read_series(line, &s))
             retired_add_live(r, &s, now_ms);
