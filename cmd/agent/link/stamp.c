@@ -102,7 +102,7 @@ void stamp_reset(const char *state_dir, struct str new_mark)
     struct stamp old;
 
     stamp_load(&old, files);
-    if (new_mark.n > 0)
+    if (new_mark.n > 0 && old.text.n > 0)
         save_mark(files, new_mark);
     if (old.text.n > 0)
         stamp_retry(&(struct stamp){
