@@ -1,7 +1,8 @@
 /* WebSocket by ws.
  *
  *     node ws_peer.js serve PORT     echoes; "do WHAT" is an order: close CODE REASON, ping TEXT, drop, bytes N, repeat N.
- *                                    Paths: /refuse/STATUS answers with that instead; /hello speaks first
+ *                                    Paths: /refuse/STATUS answers with that instead; /hello speaks first;
+ *                                    /messages, without an upgrade, returns how many it has received
  *     node ws_peer.js call URL       reads a wish from standard input, prints what came of it; both are JSON
  *
  * A wish: {send: [text | {bytes: N} | {ping: text} | {close: [code, reason]}], protocols, headers, deflate, and when to
@@ -13,7 +14,11 @@ const { WebSocket, WebSocketServer } = require('ws');
 const filled = (n) => { const b = Buffer.alloc(n); for (let i = 0; i < n; i++) b[i] = (i * 7 + (i >> 8)) & 255; return b; };
 
 function serve(port) {
-  const web = http.createServer((q, a) => { a.setHeader('x-app', 'ws'); a.end(`plain ${q.url} ${q.headers.upgrade || '-'}`); });
+  let messages = 0;
+  const web = http.createServer((q, a) => {
+    a.setHeader('x-app', 'ws');
+    a.end(q.url === '/messages' ? `${messages}` : `plain ${q.url} ${q.headers.upgrade || '-'}`);
+  });
   const s = new WebSocketServer({ noServer: true, handleProtocols: (p) => p.values().next().value, maxPayload: 1 << 26 });
   web.on('upgrade', (q, socket, head) => {
     const [, word, value] = q.url.split('/');
@@ -23,6 +28,7 @@ function serve(port) {
     s.handleUpgrade(q, socket, head, (w) => {
       if (word === 'hello') w.send(`hello ${q.headers['x-mine'] || ''} ${q.headers['x-envoy-attempt-count']} ${q.httpVersion}`);
       w.on('message', (m, binary) => {
+        messages++;
         const [order, verb, ...rest] = binary ? [] : m.toString().split(' ');
         if (order !== 'do') return w.send(m, { binary });
         if (verb === 'close') w.close(Number(rest[0]), rest[1]);

@@ -125,8 +125,9 @@ def test_other_hosts_call_a_container_in_the_network_that_is_not_internal(m, run
     box.launch(runtime, "tier", "--network aback --label weft.service=orders:8080")
     wait_until("it is reported", lambda: has_note(box, "other hosts cannot call container tier"))
     box.must(f"{runtime} network connect zfront tier")
+    wait_until("the agent has seen the network", lambda: not has_note(box, "all its networks are internal"))
     wait_answers(m, url, "tier")
-    assert not has_note(box, "all its networks are internal") and not box.container_problems()
+    assert not box.container_problems()
     box.must(f"{runtime} rm -f tier && {runtime} network rm aback zfront")
 
 

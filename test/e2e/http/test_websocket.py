@@ -104,11 +104,14 @@ def test_close_codes_pass_both_ways(m, way):
 
 @pytest.mark.parametrize("message", ["x", "do repeat 300000"])
 def test_a_deploy_closes_it_between_two_frames(m, way, message):
+    def messages():
+        return int(host.http("http://127.0.0.1:9000/messages").body)
+
     host = m["host"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        assert host.weft("deploy", "web", "--watch", "0s", "--", "true").returncode == 0  # closes idle connections
+        before = messages()
         told = pool.submit(talk, m, way, send=[message])
-        wait_until("it is open", lambda: host.run("ss", "-Htn", "dport = :9000").stdout)
+        wait_until("the application has the message", lambda: messages() != before)
         assert host.weft("deploy", "web", "--watch", "0s", "--", "true").returncode == 0
         told = told.result()
     assert told["code"] == 1012 and "error" not in told
