@@ -122,13 +122,15 @@ static void on_stored(void *arg, const struct peer_answer *answer)
     task_wake(&x->task, SESSION_PUSH);
 }
 
+/* A host hears of a revision only at its next ping, unless its rules change. So a host that lacks
+ * the last revisions was cut off only if the store says so. */
 void hold_report_hello(struct session *x)
 {
     struct hold *h = &x->server->sessions->hold;
     const struct hold_row *row = &x->report.row;
     const struct str epoch = str_from(store_epoch(x->server->store));
 
-    if (hold_is_witness(h, row))
+    if (hold_is_witness(h, row) || (row->is_witness && row->revision >= 0 && x->report.was_in_use))
         hold_note_witness(x->server);
     if (h->row_count == 0 && row->revoked_ms == 0 &&
         (row->reason == HOLD_NONE || hold_agreement_covers(&h->agreement, row, epoch)))

@@ -50,9 +50,12 @@ void session_send_name(struct session *x)
 
 void session_set_present(struct session *x)
 {
-    if (!x->is_present)
-        presence_connected(x->server->presences, str_from(x->host_id), &x->peer,
-                           str_from(x->network), x->was_stopped);
+    struct presences *all = x->server->presences;
+
+    if (x->is_present)
+        return;
+    x->report.was_in_use = presence_of(all, str_from(x->host_id)) == PRESENCE_IN_USE;
+    presence_connected(all, str_from(x->host_id), &x->peer, str_from(x->network), x->was_stopped);
     x->is_present = true;
 }
 

@@ -118,6 +118,7 @@ struct host_report {
     struct list_node waiting;
     struct peer_call *call;
     bool is_unstored, has_failed;
+    bool was_in_use;    /* by the verdict on the host before this session */
     bool predates_move; /* the host's place in the store may be that in another database */
 };
 

@@ -14,6 +14,10 @@ from sites import must
 
 URL = "http://web:8080/"
 BEHIND = "the server is behind"
+NO_SERVER = """table inet no_server {
+chain input { type filter hook input priority -10; tcp sport 15012 reject with tcp reset; }
+}
+"""
 each_way = pytest.mark.parametrize("way", ["snapshot", "restore"])
 
 
@@ -277,6 +281,29 @@ def test_a_server_whose_hosts_do_not_return_takes_no_older_token_until_they_do(m
         host.start_agent()
     wait_until("it goes on by itself", lambda: "behind" not in problems(m))
     must(m["shop"].weft("get", "hosts", env={"WEFT_TOKEN": operator}))
+
+
+@pytest.mark.parametrize("was_cut_off", [False, True], ids=["connected", "cut off"])
+def test_a_running_host_that_lacks_the_last_revision_speaks_for_the_mesh_unless_it_was_cut_off(was_cut_off):
+    with Mesh() as m:
+        m.server()
+        shop = serving(m, "shop", "shop").join()
+        dead = [m.host(name).join() for name in ("one", "two")]
+        must(shop.run("nft", "-f", "-", text=NO_SERVER))
+        must(m.apply_raw(deny("late", "/late")))
+        if was_cut_off:
+            wait_until("the server knows", lambda: "last resort host=shop" in m.server_process.text(), 60)
+        m.server_process.stop()
+        for host in dead:
+            host.agent.kill()
+        must(shop.run("nft", "delete table inet no_server"))
+        must(shop.run("ss", "-K", "dport = :15012"))
+        m.start_server()
+        if was_cut_off:
+            wait_until("it waits", lambda: "waits for a report of" in problems(m), 60)
+        else:
+            wait_until("the host has the policy", lambda: "/late" in shop.page("/config_dump")[1], 60)
+            assert "behind" not in problems(m)
 
 
 def test_a_dead_host_does_not_hold_up_a_restore():
