@@ -71,6 +71,15 @@ struct msg msg_extension(struct msg m, const char *path, const char *name, enum 
     return msg_any(msg_at(m, "typed_config"), type);
 }
 
+/* json_write copies the text of a number unchanged. */
+void msg_encoded(struct msg m, const char *path, struct str bytes)
+{
+    struct node *n = node_new(m.arena, NODE_NUMBER);
+
+    n->text = bytes;
+    msg_put(m, path, n);
+}
+
 void msg_text(struct msg m, const char *path, struct str text)
 {
     msg_put(m, path, node_string(m.arena, text));

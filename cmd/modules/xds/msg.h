@@ -34,6 +34,8 @@ struct msg msg_any(struct msg m, enum msg_type type);
 struct msg msg_extension(struct msg m, const char *path, const char *name, enum msg_type type);
 
 void msg_put(struct msg m, const char *path, struct node *value);
+/* A message in the form in which the tree will be written: JSON, or that of msg_encode. */
+void msg_encoded(struct msg m, const char *path, struct str bytes);
 void msg_text(struct msg m, const char *path, struct str text);
 void msg_word(struct msg m, const char *path, const char *word); /* also the value of an enum */
 void msg_bytes(struct msg m, const char *path, struct str bytes);

@@ -179,7 +179,9 @@ static int write_nested(struct buf *out, const struct wire_field *f, uint32_t nu
     size_t at = protobuf_begin(out, number);
     int rc = 0;
 
-    if (f->form == FORM_MESSAGE)
+    if (f->form == FORM_MESSAGE && n->kind == NODE_NUMBER) /* of msg_encoded */
+        buf_add(out, n->text);
+    else if (f->form == FORM_MESSAGE)
         rc = msg_encode(n, f->type, out, err);
     else if (f->form == FORM_ANY)
         rc = write_any(out, n, err);

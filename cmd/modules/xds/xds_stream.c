@@ -527,6 +527,7 @@ static void lookup_next(struct xds_stream *s, enum xds_type type, struct lookup 
     for (size_t i = 0; !l->has_changes && (e = map_each(&u->names, &i));) {
         struct resource *w = e->value;
 
+        buf_clear(&l->text);
         if (!w->is_looked_up)
             *l->items = lookup_one(s, type, e, l);
         w->is_looked_up = true;

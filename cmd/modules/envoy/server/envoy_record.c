@@ -225,6 +225,7 @@ static bool compare_catalogs(struct envoy_input in, const struct catalog *after,
         in.catalog = after;
         in.views = views_after;
         in.record = former.record;
+        in.previous = &former;
         drains = envoy_config_make(&in, &next, &ignored) == 0 &&
                  (next.takes_access || replaces_listeners(&former, &next));
     }

@@ -1,5 +1,5 @@
 /* Clusters: balancing, limits, versions of HTTP and which TLS an endpoint gets. */
-#include "cmd/modules/envoy/translate/parts.h"
+#include "cmd/modules/envoy/translate/piece.h"
 
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
@@ -134,12 +134,14 @@ static void fill_http2(struct msg m, const struct cluster *c)
 static void note_kept_hosts(struct translator *t, const struct route *r)
 {
     for (size_t i = 0; r->rewrite.authority.text.n == 0 && i < r->cluster_count; i++) {
-        if (r->clusters[i].authority.text.n == 0)
-            map_put(&t->open_clusters, r->clusters[i].cluster, t);
+        const struct cluster *c = snapshot_cluster(t->rules, r->clusters[i].cluster);
+
+        if (c && c->tls == CLUSTER_TLS_ORIGINATE && r->clusters[i].authority.text.n == 0)
+            map_put(&t->open_clusters, c->name, t);
     }
 }
 
-static void find_open_clusters(struct translator *t)
+void envoy_find_open_clusters(struct translator *t)
 {
     for (size_t i = 0; i < t->rules->listener_count; i++) {
         const struct route_table *table = t->rules->listeners[i]->http;
@@ -174,7 +176,8 @@ static void fill_http(const struct translator *t, struct msg m, const struct clu
     if (c->tls == CLUSTER_TLS_ORIGINATE && !c->origination->sni.n) {
         const bool verifies_host = !c->origination->skip_verify && !c->origination->names.n;
 
-        if (verifies_host && !str_has(c->service_fqdn, '*') && map_get(&t->open_clusters, c->name))
+        if (verifies_host && !str_has(c->service_fqdn, '*') &&
+            map_get(&t->open_clusters, c->endpoints->cluster))
             return;
         msg_bool(m, "upstream_http_protocol_options.auto_sni", true);
         msg_bool(m, "upstream_http_protocol_options.auto_san_validation", verifies_host);
@@ -283,24 +286,52 @@ static bool is_translated(const struct cluster *c)
     return c->kind == CLUSTER_ENDPOINTS || c->kind == CLUSTER_LOCAL;
 }
 
-/* A cluster cannot choose its version of HTTP by the request, so a gateway gets a second one. */
-static struct str http1_cluster(struct translator *t, const struct cluster *c)
+static void make_cluster(struct translator *t, const void *arg)
 {
+    const struct cluster *c = arg;
+    struct msg m;
+
+    if (envoy_resource(t, XDS_CLUSTER, c->name, &m))
+        fill_cluster(t, m, c);
+}
+
+static struct str http1_name(struct arena *a, const struct cluster *c)
+{
+    return arena_printf(a, "%.*s|http1", STR_ARG(c->name));
+}
+
+static void make_http1_cluster(struct translator *t, const void *arg)
+{
+    const struct cluster *c = arg;
     struct cluster copy = *c;
     struct msg m;
 
-    copy.name = arena_printf(&t->arena, "%.*s|http1", STR_ARG(c->name));
+    copy.name = http1_name(&t->arena, c);
     copy.http = CLUSTER_HTTP1;
     if (envoy_resource(t, XDS_CLUSTER, copy.name, &m)) {
         msg_text(m, "alt_stat_name", c->name);
         fill_cluster(t, m, &copy);
     }
-    return copy.name;
+}
+
+static void add_cluster(struct translator *t, const char *kind, envoy_piece_fn *make,
+                        const struct cluster *c)
+{
+    inputs_begin(&t->inputs, kind, STR_NONE);
+    envoy_add_part(t, c);
+    (void)envoy_piece(t, make, c);
+}
+
+/* A cluster cannot choose its version of HTTP by the request, so a gateway gets a second one. */
+static struct str http1_cluster(struct translator *t, const struct cluster *c)
+{
+    add_cluster(t, "cluster for HTTP/1", make_http1_cluster, c);
+    return http1_name(&t->arena, c);
 }
 
 struct str envoy_destination(struct translator *t, struct str cluster)
 {
-    const struct cluster *c = snapshot_cluster(t->rules, cluster);
+    const struct cluster *c = envoy_cluster(t, cluster);
 
     if (!c || !is_translated(c))
         return arena_printf(&t->arena, "missing|%.*s", STR_ARG(cluster));
@@ -309,13 +340,11 @@ struct str envoy_destination(struct translator *t, struct str cluster)
 
 void envoy_clusters(struct translator *t)
 {
-    find_open_clusters(t);
     for (size_t i = 0; i < t->rules->cluster_count; i++) {
         const struct cluster *c = t->rules->clusters[i];
-        struct msg m;
 
-        if (is_translated(c) && envoy_resource(t, XDS_CLUSTER, c->name, &m))
-            fill_cluster(t, m, c);
+        if (is_translated(c))
+            add_cluster(t, "cluster", make_cluster, c);
         else if (c->named_port)
             envoy_problem(t,
                           "%.*s cannot be called through Envoy; give its ServiceEntry resolution "
@@ -358,6 +387,7 @@ struct str envoy_url_cluster(struct translator *t, struct str text, struct str a
     is_tls = str_eq_nocase(url.scheme, STR("https"));
     if (!str_uint(url.port, 1, UINT16_MAX, &port))
         port = is_tls ? 443 : 80;
+    envoy_reads_services(t);
     if (!is_tls && directory_find(t->rules->directory, url.host, &service)) {
         envoy_need(t, service.key);
         return arena_printf(&t->arena, "outbound|%u||%.*s", (unsigned)port, STR_ARG(service.fqdn));

@@ -88,8 +88,10 @@ struct envoy_config {
     bool takes_access;       /* from a chain of the previous record */
     bool has_due_drain;      /* make it again with `drains_due`, once Envoy has it */
 
-    /* for the next configuration (reuse.c) */
+    /* for the next configuration (reuse.c, piece.h) */
     uint64_t inputs;
+    struct snapshot *rules;     /* a reference */
+    struct map pieces;          /* of piece.h, by the digests of their inputs */
     struct resources endpoints; /* those of `view` */
     struct map assignments;     /* name of a ClusterLoadAssignment -> a reference to its cluster */
 };

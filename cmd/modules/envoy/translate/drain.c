@@ -13,10 +13,15 @@
  *
  * Policies and revocations reach Envoy apart from its listeners, and may do so later. A chain
  * is therefore only due at first, and gets its new mark once Envoy refuses the new connections. */
-#include "cmd/modules/envoy/translate/parts.h"
+#include "cmd/modules/envoy/translate/piece.h"
 #include "mesh/format/json.h"
 
 #define ANY_IDENTITY "*"
+
+static const char *const section_names[RECORD_SECTIONS] = {[RECORD_CHAINS] = "chains",
+                                                           [RECORD_GRANTS] = "grants",
+                                                           [RECORD_LIMITS] = "limits",
+                                                           [RECORD_EXTENSIONS] = "extensions"};
 
 static void index_members(const struct node *record, const char *name, struct map *out)
 {
@@ -36,10 +41,8 @@ void envoy_drains_begin(struct translator *t)
     *d = (struct drains){.record = msg_new(&t->arena)};
     if (node_path(former, "places"))
         msg_put(d->record, "places", node_copy(&t->arena, node_path(former, "places")));
-    index_members(former, "chains", &d->former_chains);
-    index_members(former, "grants", &d->former_grants);
-    index_members(former, "limits", &d->former_limits);
-    index_members(former, "extensions", &d->former_extensions);
+    for (enum record_section section = 0; section < RECORD_SECTIONS; section++)
+        index_members(former, section_names[section], &d->former[section]);
     index_members(former, "revoked", &known);
     for (size_t i = 0; i < t->in->revocation_count; i++) {
         const struct envoy_revocation *r = &t->in->revocations[i];
@@ -52,13 +55,26 @@ void envoy_drains_begin(struct translator *t)
     map_done(&known);
 }
 
+struct node *envoy_record(struct translator *t, enum record_section section, struct str name,
+                          struct node *member)
+{
+    struct node *first = map_get(&t->drains.present[section], name);
+
+    if (t->piece)
+        map_put(&t->piece->recorded[section], name, t->piece);
+    if (first)
+        return first;
+    map_put(&t->drains.present[section], name, member);
+    return member;
+}
+
 /* ---- the peers that a chain calls ---- */
 
 static void add_callees(struct translator *t, const struct weighted_cluster *list, size_t count,
                         struct map *calls)
 {
     for (size_t i = 0; i < count; i++) {
-        const struct cluster *c = snapshot_cluster(t->rules, list[i].cluster);
+        const struct cluster *c = envoy_cluster(t, list[i].cluster);
         const struct endpoint_set *set = c ? c->endpoints : NULL;
 
         for (size_t k = 0; set && k < set->count; k++) {
@@ -119,10 +135,7 @@ static void record_grant(struct translator *t, struct msg entry, const char *nam
     const struct str digest = envoy_digest_of_tree(&t->arena, tree);
 
     msg_text(entry, name, digest);
-    if (!map_get(&t->drains.grants, digest)) {
-        map_put(&t->drains.grants, digest, tree);
-        node_set(msg_at(t->drains.record, "grants").node, digest, tree);
-    }
+    (void)envoy_record(t, RECORD_GRANTS, digest, tree);
 }
 
 static bool has_changed(const struct node *former, const struct node *entry, const char *name)
@@ -135,16 +148,18 @@ static bool grants_less(const struct translator *t, const struct node *former,
                         const struct node *entry)
 {
     const struct drains *d = &t->drains;
-    const struct node *callers = map_get(&d->former_grants, node_text(former, "callers")),
-                      *routes = map_get(&d->former_grants, node_text(former, "routes"));
+    const struct node *callers = map_get(&d->former[RECORD_GRANTS], node_text(former, "callers")),
+                      *routes = map_get(&d->former[RECORD_GRANTS], node_text(former, "routes"));
 
     if (has_changed(former, entry, "callers") &&
         (!callers ||
-         envoy_loses_callers(callers, map_get(&d->grants, node_text(entry, "callers")), routes)))
+         envoy_loses_callers(
+             callers, map_get(&d->present[RECORD_GRANTS], node_text(entry, "callers")), routes)))
         return true;
     return has_changed(former, entry, "routes") &&
-           (!routes || envoy_loses_routes(t->in->catalog, routes,
-                                          map_get(&d->grants, node_text(entry, "routes"))));
+           (!routes ||
+            envoy_loses_routes(t->in->catalog, routes,
+                               map_get(&d->present[RECORD_GRANTS], node_text(entry, "routes"))));
 }
 
 struct chain_kind {
@@ -187,13 +202,11 @@ void envoy_mark_chain(struct translator *t, struct msg chain, const struct liste
     const struct str name = arena_printf(&t->arena, "%.*s %s%s", STR_ARG(own), tcp ? "tcp" : "http",
                                          kind.ends_tls ? " tls" : "");
     struct drains *d = &t->drains;
-    struct node *entry = map_get(&d->chains, name);
+    struct node *entry = map_get(&d->present[RECORD_CHAINS], name);
 
-    if (!entry) {
-        entry = record_chain(t, map_get(&d->former_chains, name), l, kind);
-        map_put(&d->chains, name, entry);
-        node_set(msg_at(d->record, "chains").node, name, entry);
-    }
+    if (!entry)
+        entry = record_chain(t, map_get(&d->former[RECORD_CHAINS], name), l, kind);
+    (void)envoy_record(t, RECORD_CHAINS, name, entry);
     msg_opt_text(chain, "metadata.filter_metadata." ENVOY_METADATA ".drained",
                  node_text(entry, "mark"));
 }
@@ -204,19 +217,20 @@ void envoy_drains_end(struct translator *t)
     const struct map_entry *e;
     struct buf text;
 
-    for (size_t i = 0; (e = map_each(&d->former_chains, &i));) /* Envoy drains those by itself */
-        t->out->takes_access |= !map_get(&d->chains, e->key);
+    for (size_t i = 0; (e = map_each(&d->former[RECORD_CHAINS], &i));) /* Envoy drains those */
+        t->out->takes_access |= !map_get(&d->present[RECORD_CHAINS], e->key);
+    for (enum record_section section = 0; section < RECORD_SECTIONS; section++) {
+        for (size_t i = 0; (e = map_each(&d->present[section], &i));)
+            node_set(msg_at(d->record, section_names[section]).node, e->key, e->value);
+    }
     buf_init(&text, SIZE_MAX / 2);
     json_write(d->record.node, 0, &text);
     t->out->record = str_copy(buf_str(&text));
     buf_done(&text);
-    map_done(&d->former_chains);
-    map_done(&d->former_grants);
-    map_done(&d->chains);
-    map_done(&d->grants);
-    map_done(&d->former_limits);
-    map_done(&d->limits);
-    map_done(&d->former_extensions);
-    map_done(&d->extensions);
+    for (enum record_section section = 0; section < RECORD_SECTIONS; section++) {
+        map_done(&d->former[section]);
+        map_done(&d->present[section]);
+    }
+    map_done(&d->extended);
     map_done(&d->revoked);
 }

@@ -43,8 +43,10 @@ void envoy_resources_share(struct map *to, const struct map *from)
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(from, &i));)
-        map_put(to, e->key, envoy_encoded_ref(e->value));
+    for (size_t i = 0; (e = map_each(from, &i));) {
+        if (!map_get(to, e->key))
+            map_put(to, e->key, envoy_encoded_ref(e->value));
+    }
 }
 
 void envoy_resources_done(struct map *resources)

@@ -14,6 +14,6 @@ struct buf *envoy_encoded_ref(struct buf *text);
 void envoy_encoded_unref(struct buf *text); /* NULL is fine */
 bool envoy_encoded_same(const struct buf *a, const struct buf *b);
 
-/* For maps from names to such references. `to` must have none of the names. */
+/* For maps from names to such references. Those that `to` has already stay. */
 void envoy_resources_share(struct map *to, const struct map *from);
 void envoy_resources_done(struct map *resources);

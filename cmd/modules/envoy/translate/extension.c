@@ -1,5 +1,5 @@
 /* TrafficExtensions and WasmPlugins as Envoy's own Lua and Wasm filters. */
-#include "cmd/modules/envoy/translate/parts.h"
+#include "cmd/modules/envoy/translate/piece.h"
 
 #include "cmd/modules/extensions/common/script.h"
 #include "mesh/snapshot/extension.h"
@@ -129,6 +129,7 @@ static void need_named(struct translator *t, struct str text)
 {
     size_t at;
 
+    envoy_reads_services(t);
     for (size_t i = 0; text.n && i < t->catalog->service_count; i++) {
         if (str_find(text, t->catalog->services[i]->fqdn, &at))
             envoy_need(t, t->catalog->services[i]->key);

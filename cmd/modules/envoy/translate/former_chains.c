@@ -142,10 +142,10 @@ static void record_version(struct translator *t, struct str version, const struc
 {
     const struct listener *l = t->listener;
     const struct str bare = version_of(&t->arena, l, NULL);
-    const struct node *before = map_get(&t->drains.former_extensions, l->name);
+    const struct node *before = map_get(&t->drains.former[RECORD_EXTENSIONS], l->name);
     const struct msg versions = msg_new(&t->arena);
 
-    if (map_put(&t->drains.extensions, l->name, versions.node))
+    if (map_put(&t->drains.extended, l->name, versions.node))
         return; /* another chain of the listener has done it */
     describe(msg_entry(versions, version), groups);
     if (!before)
@@ -153,7 +153,7 @@ static void record_version(struct translator *t, struct str version, const struc
     for (const struct node *former = before ? before->first : NULL; former; former = former->next)
         keep_former(t, versions, former, groups);
     if (versions.node->count > 1 || !str_eq(version, bare))
-        node_set(msg_at(t->drains.record, "extensions").node, l->name, versions.node);
+        (void)envoy_record(t, RECORD_EXTENSIONS, l->name, versions.node);
 }
 
 /* ---- the chain ---- */

@@ -4,7 +4,7 @@
  *     callers   {"allow": [RULES...], "deny": RULES, "tokens": RULES, "readsTokens": true}
  *     routes    {"scope": CLAUSE, "hosts": {HOST: RULES}, "services": {FQDN:PORT: RULES}} */
 #include "cmd/modules/envoy/translate/coverage.h"
-#include "cmd/modules/envoy/translate/parts.h"
+#include "cmd/modules/envoy/translate/piece.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/format/json.h"
 #include "mesh/snapshot/tls_rules.h"
@@ -288,6 +288,7 @@ static void add_destinations(struct translator *t, struct node *routes,
 {
     struct map entries = {0};
 
+    envoy_reads_services(t);
     for (size_t i = 0; i < t->catalog->service_count; i++) {
         if (t->catalog->services[i]->since_s)
             map_put(&entries, t->catalog->services[i]->fqdn, t);
@@ -314,7 +315,7 @@ static void add_server_names(struct arena *a, struct node *scope, const struct l
 static bool has_destination(const struct translator *t, const struct tcp_route *r)
 {
     for (size_t i = 0; i < r->cluster_count; i++) {
-        if (snapshot_cluster(t->rules, r->clusters[i].cluster))
+        if (envoy_cluster(t, r->clusters[i].cluster))
             return true;
     }
     return false;

@@ -101,19 +101,17 @@ static struct str secret_of(struct translator *t, const struct limit *limit)
     const struct str id =
         envoy_digest(a, arena_printf(a, "%.*s %u %u %lld", STR_ARG(limit->bucket), limit->requests,
                                      limit->burst, (long long)limit->interval_ns));
-    struct node *secret = map_get(&d->limits, id);
+    struct node *secret = map_get(&d->present[RECORD_LIMITS], id);
 
     if (!secret) {
-        const struct node *former = map_get(&d->former_limits, id);
+        const struct node *former = map_get(&d->former[RECORD_LIMITS], id);
         const struct str seed =
             arena_printf(a, "%.*s %.*s %lld", STR_ARG(id), STR_ARG(hash_of(a, t->in->ticket_key)),
                          (long long)t->in->now_ms);
 
         secret = node_string(a, former ? former->text : hash_of(a, seed));
-        map_put(&d->limits, id, secret);
-        node_set(msg_at(d->record, "limits").node, id, secret);
     }
-    return secret->text;
+    return envoy_record(t, RECORD_LIMITS, id, secret)->text;
 }
 
 struct envoy_limiter envoy_limiter(struct translator *t, const struct limit *limit)

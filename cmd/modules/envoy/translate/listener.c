@@ -1,7 +1,7 @@
 /* Listeners and their filter chains. What an agent decides step by step from the first bytes, Envoy
  * matches: by server name, then by TLS or plaintext, then by ALPN, without going back. So there is
  * a chain for each outcome. */
-#include "cmd/modules/envoy/translate/parts.h"
+#include "cmd/modules/envoy/translate/piece.h"
 
 #include "mesh/snapshot/extension.h"
 #include "mesh/snapshot/refusals.h"
@@ -127,7 +127,7 @@ static void add_tcp(struct translator *t, struct msg chain, const struct listene
         msg_text(one, "name", envoy_destination(t, r->clusters[i].cluster));
         msg_uint(one, "weight", r->clusters[i].weight);
     }
-    first = snapshot_cluster(t->rules, r->clusters[0].cluster);
+    first = envoy_cluster(t, r->clusters[0].cluster);
     if (first)
         add_tcp_cluster_settings(proxy, first);
     envoy_access_logs(t, proxy, l);
@@ -204,78 +204,144 @@ static const struct listener *without_detection(struct translator *t, const stru
 
 /* ---- gateways and callers ---- */
 
-/* The chains of a listener that goes by server name. */
-struct named_chains {
+/* A listener of the snapshot that takes some server names of a bound listener. */
+struct server {
+    const struct listener *port, *l;
+    struct node *names;              /* a list. An empty one stands for all others */
+    const struct envoy_piece *piece; /* at a gateway */
+    struct server *next;
+};
+
+struct server_list {
     struct translator *t;
-    struct msg m;
-    const struct listener *l;
-    struct map names;    /* that have one */
-    struct map outcomes; /* bytes of struct named_outcome -> its chain, a struct node * */
+    const struct listener *port;
+    struct server *first, **end;
+    struct map names, by_listener;
 };
 
-struct named_outcome {
-    const struct listener *server;
-    const struct tcp_route *route;
-};
-
-/* Find in the snapshot what an agent does with this server name. A wildcard stands for itself, and
- * an empty name for all others. */
-static void add_server_name(struct named_chains *c, struct str name)
+/* Find in the snapshot what an agent does with this server name. A wildcard stands for itself. */
+static void add_server_name(struct server_list *all, struct str name)
 {
-    struct named_outcome o = {c->l, NULL};
-    struct str key = {(const char *)&o, sizeof(o)};
-    struct msg chain = {c->m.arena, NULL};
+    struct arena *a = &all->t->arena;
+    const struct listener *l = all->port;
+    const struct str key = {(const char *)&l, sizeof(const struct listener *)};
+    struct server *s;
 
-    if (str_eq(name, STR("*")) || (name.n && map_put(&c->names, name, c)))
+    if (str_eq(name, STR("*")) || (name.n && map_put(&all->names, name, all)))
         return;
-    if (c->l->kind == LISTENER_GATEWAY)
-        o.server = snapshot_chain(c->t->rules, &c->l->at, name);
-    if (!o.server)
+    if (l->kind == LISTENER_GATEWAY)
+        l = snapshot_chain(all->t->rules, &l->at, name);
+    if (!l)
         return;
-    o.route = route_tcp(o.server, &c->l->at, name);
-    chain.node = name.n ? map_get(&c->outcomes, key) : NULL;
-    if (!chain.node) {
-        chain =
-            add_chain(c->m, "tls", o.server->is_for_mesh ? MESH_HTTP_ALPN " " MESH_TCP_ALPN : NULL);
-        map_put(&c->outcomes, key, chain.node);
-        if (o.server->tls)
-            envoy_server_tls(c->t, msg_at(chain, "transport_socket"), o.server,
-                             o.server->protocol == APP_HTTP);
-        if (o.server->protocol == APP_HTTP)
-            envoy_http(c->t, chain, o.server, false);
-        else
-            add_tcp(c->t, chain, o.server, o.route);
+    s = map_get(&all->by_listener, key);
+    if (!s) {
+        s = *all->end = ARENA_NEW(a, struct server);
+        *s = (struct server){.port = all->port, .l = l, .names = node_new(a, NODE_LIST)};
+        all->end = &s->next;
+        map_put(&all->by_listener, key, s);
     }
-    msg_opt_text(chain, "filter_chain_match.server_names[]", name);
+    node_append(s->names, node_string(a, name));
 }
 
-static void add_server_names(struct named_chains *c, const struct listener *server)
+static void add_server_names(struct server_list *all, const struct listener *l)
 {
-    for (size_t i = 0; i < server->server_name_count; i++)
-        add_server_name(c, server->server_names[i]);
-    for (size_t i = 0; i < server->tcp_count; i++) {
-        for (size_t k = 0; k < server->tcp[i].server_name_count; k++)
-            add_server_name(c, server->tcp[i].server_names[k]);
+    for (size_t i = 0; i < l->server_name_count; i++)
+        add_server_name(all, l->server_names[i]);
+    for (size_t i = 0; i < l->tcp_count; i++) {
+        for (size_t k = 0; k < l->tcp[i].server_name_count; k++)
+            add_server_name(all, l->tcp[i].server_names[k]);
     }
 }
 
-static void add_named_chains(struct translator *t, struct msg m, const struct listener *l)
+static struct server *list_servers(struct translator *t, const struct listener *port)
 {
-    struct named_chains c = {.t = t, .m = m, .l = l};
+    struct server_list all = {.t = t, .port = port, .end = &all.first};
 
     for (size_t i = 0; i < t->rules->listener_count; i++) {
-        if (addr_eq(&t->rules->listeners[i]->at, &l->at))
-            add_server_names(&c, t->rules->listeners[i]);
+        if (addr_eq(&t->rules->listeners[i]->at, &port->at))
+            add_server_names(&all, t->rules->listeners[i]);
     }
-    add_server_name(&c, STR_NONE);
-    map_done(&c.names);
-    map_done(&c.outcomes);
+    add_server_name(&all, STR_NONE);
+    map_done(&all.names);
+    map_done(&all.by_listener);
+    return all.first;
 }
 
-static void add_routing_chains(struct translator *t, struct msg m, const struct listener *l)
+static struct msg add_named_chain(struct translator *t, struct msg m, const struct listener *l,
+                                  const struct tcp_route *route)
 {
-    if (l->reads_sni)
-        add_named_chains(t, m, l);
+    const struct msg chain =
+        add_chain(m, "tls", l->is_for_mesh ? MESH_HTTP_ALPN " " MESH_TCP_ALPN : NULL);
+
+    if (l->tls)
+        envoy_server_tls(t, msg_at(chain, "transport_socket"), l, l->protocol == APP_HTTP);
+    if (l->protocol == APP_HTTP)
+        envoy_http(t, chain, l, false);
+    else
+        add_tcp(t, chain, l, route);
+    return chain;
+}
+
+/* Names with the same TCP route, or without any, share a chain. */
+static void add_named_chains(struct translator *t, struct msg m, const struct server *s)
+{
+    struct map by_route = {0};
+
+    for (const struct node *name = s->names->first; name; name = name->next) {
+        const struct tcp_route *route = route_tcp(s->l, &s->port->at, name->text);
+        const struct str key = {(const char *)&route, sizeof(const struct tcp_route *)};
+        struct msg chain = {m.arena, name->text.n ? map_get(&by_route, key) : NULL};
+
+        if (!chain.node) {
+            chain = add_named_chain(t, m, s->l, route);
+            map_put(&by_route, key, chain.node);
+        }
+        msg_opt_text(chain, "filter_chain_match.server_names[]", name->text);
+    }
+    map_done(&by_route);
+}
+
+static void make_server(struct translator *t, const void *arg)
+{
+    const struct server *s = arg;
+    const struct msg chains = msg_new(&t->arena);
+
+    add_named_chains(t, chains, s);
+    envoy_add_proxy_chains(chains, s->l);
+    envoy_piece_add_chains(t, s->port->name, chains);
+}
+
+static void add_list(struct inputs *in, const struct node *texts)
+{
+    inputs_number(in, texts->count);
+    for (const struct node *n = texts->first; n; n = n->next)
+        inputs_text(in, n->text);
+}
+
+/* A port may have thousands of servers, so each is a piece. */
+static struct server *translate_servers(struct translator *t, const struct listener *port)
+{
+    struct server *first = list_servers(t, port);
+
+    for (struct server *s = first; s; s = s->next) {
+        inputs_begin(&t->inputs, "server", port->name);
+        envoy_add_part(t, s->l);
+        add_list(&t->inputs, s->names);
+        add_list(&t->inputs, envoy_sibling_hosts(t, s->l));
+        s->piece = envoy_piece(t, make_server, s);
+    }
+    return first;
+}
+
+static void add_routing_chains(struct translator *t, struct msg m, const struct listener *l,
+                               const struct server *servers)
+{
+    for (const struct server *s = servers; s; s = s->next) {
+        for (size_t i = 0; s->piece && i < s->piece->chain_count; i++)
+            msg_encoded(m, "filter_chains[]", buf_str(s->piece->chains[i]));
+        if (!s->piece)
+            add_named_chains(t, m, s);
+    }
     if (l->http)
         envoy_http(t, add_chain(m, "raw_buffer", l->protocol == APP_SNIFF ? PLAIN_HTTP : NULL), l,
                    false);
@@ -330,37 +396,99 @@ static void check_subnets(struct translator *t, const struct listener *l)
 }
 
 /* Envoy refuses the whole listener if it cannot bind one of its addresses. */
-static void add_ipv6(const struct translator *t, struct msg m, const struct listener *l)
+static bool takes_ipv6(const struct translator *t, const struct listener *l)
 {
     const struct addr any = {.family = 6, .port = l->at.port};
 
-    if (l->takes_ipv6 && t->in->has_ipv6 && snapshot_bound(t->rules, &any) == l)
-        envoy_address(msg_at(m, "additional_addresses[].address"), &any, STR_NONE);
+    return l->takes_ipv6 && t->in->has_ipv6 && snapshot_bound(t->rules, &any) == l;
+}
+
+static void add_listener(struct translator *t, const struct listener *l,
+                         const struct server *servers)
+{
+    struct msg m;
+
+    if (!envoy_resource(t, XDS_LISTENER, l->name, &m))
+        return;
+    envoy_address(msg_at(m, "address"), &l->at, l->socket);
+    if (takes_ipv6(t, l))
+        envoy_address(msg_at(m, "additional_addresses[].address"),
+                      &(struct addr){.family = 6, .port = l->at.port}, STR_NONE);
+    if (edge_lacks_balancers(l))
+        envoy_problem(t, EDGE_LACKS_BALANCERS);
+    msg_word(m, "traffic_direction", l->kind == LISTENER_INBOUND ? "INBOUND" : "OUTBOUND");
+    l = without_detection(t, l);
+    add_listener_filters(t, m, l);
+    if (l->kind == LISTENER_INBOUND)
+        add_inbound_chains(t, m, l);
+    else
+        add_routing_chains(t, m, l, servers);
+    if (l->kind == LISTENER_GATEWAY)
+        envoy_add_proxy_chains(m, l);
+}
+
+static bool has_socket(const struct listener *l)
+{
+    return l->is_bound && !l->is_chain;
+}
+
+struct port {
+    const struct listener *l;
+    const struct server *servers;
+};
+
+static void make_port(struct translator *t, const void *arg)
+{
+    const struct port *p = arg;
+
+    add_listener(t, p->l, p->servers);
+}
+
+static void translate_port(struct translator *t, const struct listener *l)
+{
+    const struct port p = {l, l->kind == LISTENER_GATEWAY && l->reads_sni ? translate_servers(t, l)
+                                                                          : NULL};
+
+    inputs_begin(&t->inputs, "listener", STR_NONE);
+    envoy_add_part(t, l);
+    inputs_number(&t->inputs, takes_ipv6(t, l));
+    for (const struct server *s = p.servers; s; s = s->next)
+        inputs_number(&t->inputs, s->piece->chains_digest);
+    (void)envoy_piece(t, make_port, &p);
+}
+
+static void make_outbound(struct translator *t, const void *arg)
+{
+    (void)arg; /* it takes all of the snapshot */
+    for (size_t i = 0; i < t->rules->listener_count; i++) {
+        const struct listener *l = t->rules->listeners[i];
+
+        if (l->kind == LISTENER_OUTBOUND && has_socket(l))
+            add_listener(t, l, l->reads_sni ? list_servers(t, l) : NULL);
+    }
+}
+
+/* The listeners for callers share their route tables, so they are one piece. */
+static void translate_outbound(struct translator *t)
+{
+    inputs_begin(&t->inputs, "outbound listeners", STR_NONE);
+    for (size_t i = 0; i < t->rules->listener_count; i++) {
+        if (t->rules->listeners[i]->kind == LISTENER_OUTBOUND)
+            envoy_add_part(t, t->rules->listeners[i]);
+    }
+    (void)envoy_piece(t, make_outbound, NULL);
 }
 
 void envoy_listeners(struct translator *t)
 {
     for (size_t i = 0; i < t->rules->listener_count; i++) {
         const struct listener *l = t->rules->listeners[i];
-        struct msg m;
 
         if (l->is_pending)
             envoy_need(t, l->service);
         check_subnets(t, l);
-        if (!l->is_bound || l->is_chain || !envoy_resource(t, XDS_LISTENER, l->name, &m))
-            continue;
-        envoy_address(msg_at(m, "address"), &l->at, l->socket);
-        add_ipv6(t, m, l);
-        if (edge_lacks_balancers(l))
-            envoy_problem(t, EDGE_LACKS_BALANCERS);
-        msg_word(m, "traffic_direction", l->kind == LISTENER_INBOUND ? "INBOUND" : "OUTBOUND");
-        l = without_detection(t, l);
-        add_listener_filters(t, m, l);
-        if (l->kind == LISTENER_INBOUND)
-            add_inbound_chains(t, m, l);
-        else
-            add_routing_chains(t, m, l);
-        if (l->kind == LISTENER_GATEWAY)
-            envoy_add_proxy_chains(m, l);
+        if (l->kind != LISTENER_OUTBOUND && has_socket(l))
+            translate_port(t, l);
     }
+    translate_outbound(t);
 }

@@ -3,6 +3,7 @@
 
 #include "cmd/modules/envoy/translate/config.h"
 #include "cmd/modules/xds/msg.h"
+#include "mesh/compile/inputs.h"
 #include "mesh/snapshot/snapshot.h"
 
 #define ENVOY_JWT_FILTER     "envoy.filters.http.jwt_authn"
@@ -33,12 +34,20 @@
 #define ENVOY_PATH_MOVED    "moved"      /* resolved only if it has ".." */
 #define ENVOY_PATH_BARE     "bare"       /* before 1, 2 or 3: without parameters */
 
+enum record_section {
+    RECORD_CHAINS,
+    RECORD_GRANTS,
+    RECORD_LIMITS,
+    RECORD_EXTENSIONS,
+    RECORD_SECTIONS
+};
+
 /* Of drain.c. The maps lead from names and digests to members of the two records. */
 struct drains {
     struct msg record;
-    struct map former_chains, former_grants, chains, grants;
-    struct map former_limits, limits, former_extensions, extensions;
-    struct map revoked; /* the digests of identities that were revoked since -> non-NULL */
+    struct map former[RECORD_SECTIONS], present[RECORD_SECTIONS];
+    struct map extended; /* the names of the listeners that former_chains.c has seen -> non-NULL */
+    struct map revoked;  /* the digests of identities that were revoked since -> non-NULL */
 };
 
 struct translator {
@@ -54,32 +63,50 @@ struct translator {
     unsigned edits;     /* of its routes: see envoy_find_edits */
     bool prefers_http1; /* the route that is being translated is a gateway's, and not for gRPC */
     struct arena arena;
-    struct map made[XDS_TYPES]; /* name -> struct node * */
+    struct map made[XDS_TYPES]; /* name -> struct node *, of those that are not encoded yet */
     /* bytes of a placeholder address -> struct workload *, whose name Envoy resolves */
     struct map host_names;
-    struct map open_clusters; /* by name: a route for all hosts passes any Host header to them */
-    struct map assigned;      /* name of a cluster of type EDS -> its struct cluster * in `rules` */
-    struct map moved;         /* name of such a struct cluster -> its new struct endpoint_set * */
+    /* by name, of those that originate TLS: a route for all hosts passes any Host header to them */
+    struct map open_clusters;
+    struct map assigned; /* name of a cluster of type EDS -> its struct cluster * in `rules` */
     struct drains drains;
-    struct envoy_config *out;
-    bool is_incomplete; /* a subscription was added, so all is done again */
-    struct err err;     /* the first failure */
+    struct envoy_config *whole;
+    struct envoy_piece *piece; /* the one that is being made, or NULL */
+    struct envoy_config *out;  /* that of `piece`, or else `whole` */
+    struct inputs inputs;      /* of the next piece */
+    uint64_t services;         /* a digest of those in `catalog` */
+    bool has_previous_record;  /* `in` has a previous configuration, and the record of that */
+    bool is_incomplete;        /* a subscription was added, so all is done again */
+    struct err err;            /* the first failure */
 };
 
 /* ---- config.c ---- */
+
+void envoy_need(struct translator *t, struct str service_key); /* empty is fine */
+
+/* ---- output.c ---- */
 
 /* Begin a resource. Returns false if it exists already. */
 bool envoy_resource(struct translator *t, enum xds_type type, struct str name, struct msg *out);
 
 void envoy_problem(struct translator *t, const char *fmt, ...) PRINTF_LIKE(2, 3);
 void envoy_note(struct translator *t, struct str text); /* a difference that needs no operator */
-void envoy_need(struct translator *t, struct str service_key); /* empty is fine */
+
+/* Returns a new reference, which is empty after a failure. */
+struct buf *envoy_encode(struct translator *t, const struct node *message, enum msg_type type);
+void envoy_encode_made(struct translator *t); /* moves them to `out` */
+/* Add what `from` has for Envoy and for the operator, except its endpoints. Of two resources with
+ * one name the first stays, unless it is an idle filter. */
+void envoy_merge_rules(struct envoy_config *to, const struct envoy_config *from);
+void envoy_check_sizes(struct translator *t);
 
 /* ---- reuse.c ---- */
 
-/* Take all but the endpoints from the previous configuration, if its inputs were the same. Then
- * `moved` has the endpoints that have changed. */
+/* Take all but the changed endpoints from the previous configuration, if its inputs were the same.
+ */
 bool envoy_reuse_rules(struct translator *t);
+/* Find the inputs that all pieces have, once the rules are compiled. */
+void envoy_find_common_inputs(struct translator *t);
 
 /* ---- common.c: small messages, each written into `m` ---- */
 
@@ -154,6 +181,9 @@ void envoy_drains_begin(struct translator *t);
 /* Call it for each chain that serves, once it has its transport socket. For HTTP, `tcp` is NULL. */
 void envoy_mark_chain(struct translator *t, struct msg chain, const struct listener *l,
                       const struct tcp_route *tcp);
+/* Add a member to the record unless it has one of that name, and return the one that it has. */
+struct node *envoy_record(struct translator *t, enum record_section section, struct str name,
+                          struct node *member);
 void envoy_drains_end(struct translator *t);
 
 /* ---- former_chains.c ---- */
@@ -203,6 +233,8 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
 /* Copy a gateway's HTTP chains for its trusted proxies, whose x-forwarded-for these believe. */
 void envoy_add_proxy_chains(struct msg listener, const struct listener *l);
 struct str envoy_table_name(struct arena *a, const struct listener *l);
+/* Return a list of the hosts of other servers that the listener's table must refuse. */
+struct node *envoy_sibling_hosts(struct translator *t, const struct listener *l);
 void envoy_routes(struct translator *t, struct msg manager, const struct listener *l);
 /* Have screen.c set this key of our metadata, and return the key. */
 struct str envoy_reading(struct translator *t, struct str key);
@@ -236,9 +268,10 @@ void envoy_extensions(struct translator *t, struct msg m, const struct listener 
 void envoy_access_logs(struct translator *t, struct msg proxy, const struct listener *l);
 void envoy_tracing(struct translator *t, struct msg manager, const struct listener *l);
 
-/* Replace the texts of all resources that Envoy would reject. */
-void envoy_check_texts(struct translator *t);
+/* Replace the texts that Envoy would reject, in a message of the resource of this name. */
+void envoy_check_texts(struct translator *t, struct str resource, struct node *message);
 
+void envoy_find_open_clusters(struct translator *t);
 void envoy_clusters(struct translator *t);
 /* The name by which a route leads to this cluster. If the host has no such cluster, it is one that
  * never exists, because Envoy may still have that of an earlier configuration (rollout.h). */

@@ -1,5 +1,5 @@
 /* Route tables as RouteConfigurations. */
-#include "cmd/modules/envoy/translate/parts.h"
+#include "cmd/modules/envoy/translate/piece.h"
 
 #include <ctype.h>
 
@@ -179,7 +179,7 @@ static void fill_cookie(struct msg m, const struct hash_rule *h)
 static void add_hash(const struct translator *t, struct msg m, const struct route *r)
 {
     for (size_t i = 0; i < r->cluster_count; i++) {
-        const struct cluster *c = snapshot_cluster(t->rules, r->clusters[i].cluster);
+        const struct cluster *c = envoy_cluster(t, r->clusters[i].cluster);
 
         switch (c ? c->hash.by : HASH_BY_NOTHING) {
         case HASH_BY_NOTHING:
@@ -231,7 +231,7 @@ static void fill_retries(struct msg m, const struct retry_policy *r)
 static void report_sessions(struct translator *t, const struct route *r)
 {
     for (size_t i = 0; i < r->cluster_count; i++) {
-        const struct cluster *c = snapshot_cluster(t->rules, r->clusters[i].cluster);
+        const struct cluster *c = envoy_cluster(t, r->clusters[i].cluster);
 
         if (c && c->session.is_in_hash_cookie)
             envoy_note(t, STR("Envoy only hashes the cookie of consistentHash, so some sessions "
@@ -384,7 +384,7 @@ static void fill_route(struct translator *t, struct msg m, const struct vhost *v
 
 static bool is_http1_at_gateways(const struct translator *t, struct str cluster)
 {
-    const struct cluster *c = snapshot_cluster(t->rules, cluster);
+    const struct cluster *c = envoy_cluster(t, cluster);
 
     return c && c->is_http1_at_gateways;
 }
@@ -543,10 +543,17 @@ static bool is_covered(const struct listener *l, struct str name)
     return l->server_name_count == 0 || route_table_find(l->http, name);
 }
 
-/* A host that belongs to another server of the port gets 421, so that a client can neither evade
- * that server's TLS and policies, nor be shown 404 on a connection that it has reused. */
-static void add_sibling_hosts(struct translator *t, struct msg table, const struct listener *l,
-                              struct map *taken)
+static bool has_wildcards(const struct listener *l)
+{
+    bool has =
+        l->server_name_count == 0 || l->http->has_suffixes || route_table_find(l->http, STR("*"));
+
+    for (size_t i = 0; i < l->server_name_count && !has; i++)
+        has = str_starts(l->server_names[i], STR("*"));
+    return has;
+}
+
+static void list_covered_hosts(struct translator *t, const struct listener *l, struct node *out)
 {
     for (size_t i = 0; i < t->rules->listener_count; i++) {
         const struct listener *other = t->rules->listeners[i];
@@ -555,17 +562,30 @@ static void add_sibling_hosts(struct translator *t, struct msg table, const stru
             const struct str name = other->server_names[k];
 
             if (is_covered(l, name) && is_of_sibling(t, l, name))
-                add_answer(table, name, 421, taken);
+                node_append(out, node_string(&t->arena, name));
         }
     }
+}
+
+/* A host that belongs to another server of the port gets 421, so that a client can neither evade
+ * that server's TLS and policies, nor be shown 404 on a connection that it has reused. */
+struct node *envoy_sibling_hosts(struct translator *t, const struct listener *l)
+{
+    struct node *hosts = node_new(&t->arena, NODE_LIST);
+
+    if (!l->has_siblings || !l->tls || !l->http)
+        return hosts;
+    if (has_wildcards(l))
+        list_covered_hosts(t, l, hosts);
     for (size_t i = 0; i < l->http->vhost_count; i++) {
         const struct vhost *v = l->http->vhosts[i];
 
         for (size_t k = 0; k < v->domain_count; k++) {
             if (!str_has(v->domains[k], '*') && is_of_sibling(t, l, v->domains[k]))
-                add_answer(table, v->domains[k], 421, taken);
+                node_append(hosts, node_string(&t->arena, v->domains[k]));
         }
     }
+    return hosts;
 }
 
 /* All hosts that are not the server's get 421 too. To list those of the other servers would make
@@ -620,8 +640,8 @@ static void fill_table(struct translator *t, struct msg m, const struct listener
     msg_bool(m, "ignore_port_in_host_matching", !table->has_ports);
     msg_uint(m, "max_direct_response_body_size_bytes", LIMIT_OBJECT_BYTES);
     map_init(&taken);
-    if (has_siblings)
-        add_sibling_hosts(t, m, l, &taken);
+    for (const struct node *host = envoy_sibling_hosts(t, l)->first; host; host = host->next)
+        add_answer(m, host->text, 421, &taken);
     for (size_t i = 0; i < table->vhost_count; i++)
         add_vhost(t, m, table->vhosts[i], table->has_ports, &taken);
     if (has_siblings)

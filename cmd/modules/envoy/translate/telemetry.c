@@ -1,6 +1,6 @@
 /* Access logs and traces. Istio's metrics are a filter of Istio's own build, so an Envoy shows its
  * own statistics. */
-#include "cmd/modules/envoy/translate/parts.h"
+#include "cmd/modules/envoy/translate/piece.h"
 
 #include "mesh/snapshot/trace_rule.h"
 
@@ -41,6 +41,8 @@ static void add_log(struct translator *t, struct msg proxy, const struct log_use
     const struct access_log_target *log = &t->rules->telemetry.logs[use->log];
     struct msg m;
 
+    if (log->file.n == 0 && use->log > 0) /* a collector counts only while it has a service */
+        envoy_reads_services(t);
     if (log->collector) {
         envoy_problem(
             t, "Envoy sends no access logs to the provider %.*s; use one with envoyFileAccessLog",

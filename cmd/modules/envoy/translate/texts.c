@@ -100,12 +100,7 @@ static void check_value(struct translator *t, struct str resource, struct str wi
     }
 }
 
-void envoy_check_texts(struct translator *t)
+void envoy_check_texts(struct translator *t, struct str resource, struct node *message)
 {
-    const struct map_entry *e;
-
-    for (enum xds_type type = 0; type < XDS_TYPES; type++) {
-        for (size_t i = 0; (e = map_each(&t->made[type], &i));)
-            check_value(t, e->key, STR_NONE, STR_NONE, e->value);
-    }
+    check_value(t, resource, STR_NONE, STR_NONE, message);
 }

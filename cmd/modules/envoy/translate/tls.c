@@ -1,7 +1,7 @@
 /* TLS contexts, and the secrets that they refer to. Secrets are named after their user, not their
  * content: a renewal then changes no listener, and closes no connection. Authorities are the
  * exception, because Envoy verifies a connection only once. */
-#include "cmd/modules/envoy/translate/parts.h"
+#include "cmd/modules/envoy/translate/piece.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/format/pem.h"
@@ -34,12 +34,17 @@ static void add_words(struct msg m, const char *path, struct str words)
         msg_opt_text(m, path, one);
 }
 
+static void refer_to_secret(struct translator *t, struct msg reference, struct str name)
+{
+    msg_text(reference, "name", name);
+    envoy_config_source(msg_at(reference, "sds_config"), &t->in->source, XDS_SECRET, name);
+}
+
 /* Refer to a secret. Returns true if it is new; then the caller fills `secret`. */
 static bool use_secret(struct translator *t, struct msg reference, struct str name,
                        struct msg *secret)
 {
-    msg_text(reference, "name", name);
-    envoy_config_source(msg_at(reference, "sds_config"), &t->in->source, XDS_SECRET, name);
+    refer_to_secret(t, reference, name);
     return envoy_resource(t, XDS_SECRET, name, secret);
 }
 
@@ -147,23 +152,28 @@ static struct str constrain_roots(struct translator *t, struct str roots)
     return roots;
 }
 
-static void fill_mesh_trust(struct translator *t, struct msg m)
+static void make_mesh_secrets(struct translator *t, const void *arg)
 {
-    msg_text(m, "trusted_ca.inline_string", constrain_roots(t, mesh_roots(t)));
+    const struct str *identity = arg;
+    struct str chain, key;
+    struct msg secret;
+
+    if (envoy_resource(t, XDS_SECRET, *identity, &secret) &&
+        t->in->certify(t->in->arg, *identity, &chain, &key, &t->err) == 0) {
+        msg_text(secret, "tls_certificate.certificate_chain.inline_string", chain);
+        msg_text(secret, "tls_certificate.private_key.inline_string", key);
+    }
+    if (envoy_resource(t, XDS_SECRET, MESH_ROOTS, &secret))
+        msg_text(secret, "validation_context.trusted_ca.inline_string",
+                 constrain_roots(t, mesh_roots(t)));
 }
 
 static void add_mesh_secrets(struct translator *t, struct msg common, struct str identity)
 {
-    struct str chain, key;
-    struct msg secret;
-
-    if (use_secret(t, msg_at(common, CERTIFICATES), identity, &secret) &&
-        t->in->certify(t->in->arg, identity, &chain, &key, &t->err) == 0) {
-        msg_text(secret, "tls_certificate.certificate_chain.inline_string", chain);
-        msg_text(secret, "tls_certificate.private_key.inline_string", key);
-    }
-    if (use_secret(t, msg_at(common, AUTHORITIES), MESH_ROOTS, &secret))
-        fill_mesh_trust(t, msg_at(secret, "validation_context"));
+    inputs_begin(&t->inputs, "secrets of the mesh", identity);
+    (void)envoy_piece(t, make_mesh_secrets, &identity);
+    refer_to_secret(t, msg_at(common, CERTIFICATES), identity);
+    refer_to_secret(t, msg_at(common, AUTHORITIES), MESH_ROOTS);
     add_parameters(common, rules_of(t)->mesh_min_version, 13, rules_of(t)->mesh_ciphers, STR_NONE);
 }
 

@@ -1,5 +1,5 @@
 /* RequestAuthentications as Envoy's JWT filter: a request may have no token, but not a bad one. */
-#include "cmd/modules/envoy/translate/parts.h"
+#include "cmd/modules/envoy/translate/piece.h"
 
 #include <ctype.h>
 
@@ -45,6 +45,7 @@ static bool may_fetch(const struct translator *t, struct str text)
         addr_fold(&literal);
         return destination_is_allowed(&literal);
     }
+    envoy_reads_services(t);
     return !is_local_name(host) && (str_eq_nocase(url.scheme, STR("https")) ||
                                     directory_find(t->rules->directory, host, &service));
 }

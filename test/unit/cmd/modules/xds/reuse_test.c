@@ -50,15 +50,15 @@ struct run {
     enum envoy_api api;
     struct map subscriptions;
     struct envoy_config config;
-    unsigned certified; /* by each translation of the rules */
-    struct str routes;  /* the JSON of a VirtualService, or empty */
+    struct str routes; /* documents besides a Gateway, or empty */
+    size_t new_pieces; /* of the last translation */
 };
 
 static int certify(void *arg, struct str identity, struct str *chain, struct str *key,
                    struct err *err)
 {
+    (void)arg;
     (void)err; /* it cannot fail */
-    ((struct run *)arg)->certified++;
     *chain = *key = identity;
     return 0;
 }
@@ -127,7 +127,22 @@ static void check_same(const struct envoy_config *got, const struct envoy_config
     check_keys(&got->idle_filters, &want->idle_filters);
     check_keys(&got->problems, &want->problems);
     check_keys(&got->notes, &want->notes);
+    check_keys(&got->respelled, &want->respelled);
+    check_keys(&got->log_files, &want->log_files);
+    check_keys(&got->assignments, &want->assignments);
+    CHECK_INT(got->lists_people, want->lists_people);
+    CHECK_INT(got->takes_access, want->takes_access);
     CHECK_INT(got->has_due_drain, want->has_due_drain);
+}
+
+static size_t count_new(const struct map *now, const struct map *before)
+{
+    const struct map_entry *e;
+    size_t count = 0;
+
+    for (size_t i = 0; (e = map_each(now, &i));)
+        count += map_get(before, e->key) != e->value;
+    return count;
 }
 
 /* Returns whether the rules were translated. */
@@ -146,15 +161,15 @@ static bool follow_world(struct run *r, struct world *w)
                              .previous = &r->config,
                              .record = r->config.record,
                              .drains_due = r->config.has_due_drain,
-                             .certify = certify,
-                             .arg = r};
+                             .now_ms = 1000,
+                             .certify = certify};
     struct envoy_config got, want;
     struct err err;
     bool is_translated;
 
-    r->certified = 0;
     CHECK_INT(envoy_config_make(&in, &got, &err), 0);
-    is_translated = r->certified > 0;
+    is_translated = got.rules != r->config.rules;
+    r->new_pieces = count_new(&got.pieces, &r->config.pieces);
     in.previous = NULL;
     CHECK_INT(envoy_config_make(&in, &want, &err), 0);
     check_same(&got, &want);
@@ -329,4 +344,124 @@ TEST(a_change_of_routes_that_is_said_to_keep_listeners_drains_none)
     CHECK(kept > STEPS / 8 && drained > STEPS / 20);
     run_done(&r);
     arena_done(&a);
+}
+
+/* ---- a gateway with several servers on one port ---- */
+
+#define DOCUMENT(api, kind, name, spec)                                                            \
+    "---\napiVersion: " api "\nkind: " kind "\nmetadata: {name: " name ", namespace: shop}\n"      \
+    "spec: " spec "\n"
+#define FOR_EDGE(api, kind, spec)                                                                  \
+    DOCUMENT(api, kind, "edge", "{selector: {matchLabels: {app: edge}}, " spec "}")
+#define FILES "{mode: SIMPLE, serverCertificate: /c.pem, privateKey: /k.pem}"
+#define SERVER(name, host, protocol, tls)                                                          \
+    RULE("Gateway", name, "shop",                                                                  \
+         "{selector: {app: edge}, servers: [{hosts: ['" host "'], port: {number: 443, name: " name \
+         ", protocol: " protocol "}, tls: " tls "}]}")
+#define SITE(name, host, to, more)                                                                 \
+    RULE("VirtualService", name, "shop",                                                           \
+         "{hosts: ['" host "'], gateways: [" name "], http: [{" more                               \
+         "route: [{destination: {host: " to "}}]}]}")
+#define PASSED(hosts, host, to)                                                                    \
+    SERVER("c", hosts, "TLS", "{mode: PASSTHROUGH}")                                               \
+    RULE("VirtualService", "c", "shop",                                                            \
+         "{hosts: [" host "], gateways: [c], tls: [{match: [{sniHosts: [" host "]}], route: "      \
+         "[{destination: {host: " to "}}]}]}")
+#define POLICY(spec) FOR_EDGE("security.istio.io/v1", "AuthorizationPolicy", spec)
+#define TOKENS(url)                                                                                \
+    FOR_EDGE("security.istio.io/v1", "RequestAuthentication",                                      \
+             "jwtRules: [{issuer: i, jwksUri: '" url "'}]")
+#define LIMIT(n) FOR_EDGE("weft/v1", "RateLimit", "limits: [{name: a, requests: " n "}]")
+#define SCRIPT(code)                                                                               \
+    FOR_EDGE("extensions.istio.io/v1alpha1", "TrafficExtension", "lua: {inlineCode: '" code "'}")
+#define OTHER(resolution, port)                                                                    \
+    ENTRY("other", "  hosts: [other.example]\n  ports: [{number: 80, name: p" port "}]\n"          \
+                   "  resolution: " resolution "\n")
+#define OTHER_RULE(policy)                                                                         \
+    RULE("DestinationRule", "other", "shop", "{host: other.example, trafficPolicy: " policy "}")
+#define MESH(spec)                                                                                 \
+    "---\napiVersion: mesh.istio.io/v1alpha1\nkind: MeshConfig\nmetadata: {name: default, "        \
+    "namespace: "                                                                                  \
+    "istio-system}\nspec: {" spec "}\n"
+#define PROVIDER(kind, more)                                                                       \
+    "extensionProviders: [{name: p, " kind ": {service: other.example, port: 80}}]" more
+
+enum { OF_SITE = 1 };
+
+/* Each row has the forms of some documents. */
+static const char *const edge_documents[][FORMS] = {
+    {SERVER("a", "a.test", "HTTPS", FILES), SERVER("a", "*.test", "HTTPS", FILES),
+     SERVER("a", "*", "HTTPS", FILES), SERVER("a", "a.test", "HTTPS", "{mode: ISTIO_MUTUAL}")},
+    [OF_SITE] = {SITE("a", "a.test", "ratings", ""),
+                 SITE("a", "a.test", "ratings", "timeout: 1s, "),
+                 SITE("a", "*", "other.example", ""), SITE("a", "b.test", "other.example", "")},
+    {SERVER("b", "b.test", "HTTPS", FILES), "", SERVER("b", "d.test", "HTTPS", FILES),
+     SERVER("b", "*.b.test", "HTTPS", FILES)},
+    {SITE("b", "b.test", "reviews", ""), SITE("b", "*.test", "other.example", ""), "",
+     SITE("b", "b.test", "api.example", "mirror: {host: other.example}, ")},
+    {"", PASSED("c.test", "c.test", "db"), PASSED("c.test", "c.test", "other.example"),
+     PASSED("*.test", "b.test", "db")},
+    {"", SITE("edge", "*", "other.example", ""), SITE("edge", "a.test", "ratings", ""), ""},
+    {"", OTHER("DNS", ", protocol: HTTP"), OTHER("DNS_ROUND_ROBIN", ", protocol: HTTP"),
+     OTHER("DNS", "")},
+    {"", OTHER_RULE("{tls: {mode: SIMPLE}}"),
+     OTHER_RULE("{loadBalancer: {consistentHash: {httpHeaderName: x}}}"), ""},
+    {"", POLICY("action: DENY, rules: [{to: [{operation: {hosts: [a.test]}}]}]"),
+     POLICY("action: CUSTOM, provider: {name: p}, rules: [{to: [{operation: {hosts: [b.test]}}]}]"),
+     POLICY("action: DENY, rules: [{from: [{source: {namespaces: [x]}}]}]")},
+    {"", "", TOKENS("http://other.example/keys"), TOKENS("https://keys.example/keys")},
+    {"", "", LIMIT("5"), LIMIT("6")},
+    {"", "", SCRIPT("-- other.example"), SCRIPT("-- nothing")},
+    {"", MESH(PROVIDER("envoyExtAuthzGrpc", ", accessLogFile: /log")),
+     MESH(PROVIDER("envoyOtelAls", ", defaultProviders: {accessLogging: [p]}")),
+     MESH(PROVIDER("zipkin", ", defaultProviders: {tracing: [p]}, defaultConfig: {gatewayTopology: "
+                             "{numTrustedProxies: 1, trustedProxies: [10.1.0.0/16]}}"))},
+};
+
+static void follow_edge(struct run *r, const uint8_t *form)
+{
+    struct buf yaml;
+
+    buf_init(&yaml, SIZE_MAX / 2);
+    for (size_t i = 0; i < COUNT(edge_documents); i++)
+        buf_adds(&yaml, edge_documents[i][form[i]]);
+    r->routes = buf_str(&yaml);
+    (void)follow(r);
+    buf_done(&yaml);
+}
+
+TEST(a_change_of_a_route_translates_only_its_server)
+{
+    uint8_t form[COUNT(edge_documents)] = {0};
+    struct run r = {.api = ENVOY_DELTA};
+
+    follow_edge(&r, form);
+    CHECK(r.new_pieces > 10);
+    form[OF_SITE] = 1;
+    follow_edge(&r, form);
+    CHECK_INT(r.new_pieces, 1);
+    run_done(&r);
+}
+
+TEST(any_change_at_a_gateway_gives_the_same_result_as_a_new_translation)
+{
+    static const enum envoy_api apis[] = {ENVOY_DELTA, ENVOY_FILES};
+    uint64_t seed = 17;
+
+    for (size_t k = 0; k < COUNT(apis); k++) {
+        uint8_t form[COUNT(edge_documents)] = {0};
+        struct run r = {.api = apis[k]};
+        size_t pieces = 0, made = 0;
+
+        for (unsigned i = 0; i < STEPS; i++) {
+            form[random_next(&seed) % COUNT(form)] = (uint8_t)(random_next(&seed) % FORMS);
+            if (i % COUNT(form) == 0)
+                r.state.instances[2][random_next(&seed) % FACTS] ^= 3;
+            follow_edge(&r, form);
+            pieces += r.config.pieces.count;
+            made += r.new_pieces;
+        }
+        CHECK(made < pieces / 2);
+        run_done(&r);
+    }
 }
