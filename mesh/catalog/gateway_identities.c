@@ -126,6 +126,27 @@ static void follow_routes(struct listing *l, const struct object *o)
     map_done(&namespaces);
 }
 
+uint64_t gateway_identities_digest(const struct catalog_input *in, const struct object *routes)
+{
+    const struct virtual_service *vs = routes->spec;
+    struct listing l = {.in = in};
+    struct map namespaces = {0};
+    const struct map_entry *e;
+    uint64_t sum = 0;
+
+    if (vs->gateways_count > 0)
+        find_namespaces(&l, routes, &namespaces);
+    for (size_t i = 0; i < vs->gateways_count; i++) {
+        const struct str gateway = model_gateway_ref(&l.arena, vs->gateways[i], routes->meta.ns);
+
+        for (size_t n = 0; (e = map_each(&namespaces, &n));)
+            sum += str_hash(CONCAT(&l.arena, gateway, STR(" "), e->key));
+    }
+    map_done(&namespaces);
+    arena_done(&l.arena);
+    return sum;
+}
+
 static struct str join_sorted(const struct map *words, struct arena *a)
 {
     struct str *all = mem_array(words->count + 1, sizeof(*all)), list;

@@ -20,3 +20,5 @@ struct str gateway_identities_list(const struct catalog_input *in, enum gateway_
 /* Return those that a host with services in these namespaces believes. */
 struct str gateway_identities_for(const struct catalog *c, const struct str *namespaces,
                                   size_t count, struct arena *a);
+/* A digest of what a VirtualService adds to the list of GATEWAY_OF_NAMESPACE. Digests add up. */
+uint64_t gateway_identities_digest(const struct catalog_input *in, const struct object *routes);

@@ -17,7 +17,7 @@
 #include "mesh/kinds/sidecar.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
-#include "mesh/view/view_cache.h"
+#include "mesh/view/view_parts.h"
 
 static uint32_t hash_of(enum view_name kind, struct str a, struct str b)
 {
@@ -362,11 +362,29 @@ static void mark_selector(struct change_set *t, const struct catalog *c, const s
 static void mark_published(struct change_set *t, const struct catalog *c, const struct object *o)
 {
     const struct virtual_service *vs = site_virtual_service(o);
+    struct arena a = {0};
 
     for (size_t i = 0; vs && i < vs->http_count; i++) {
         for (size_t k = 0; k < vs->http[i].route_count; k++)
-            mark_host(t, vs->http[i].route[k].destination.host, o->meta.ns, c->domain);
+            change_set_add(
+                t, VIEW_SITES,
+                model_fqdn(&a, vs->http[i].route[k].destination.host, o->meta.ns, c->domain),
+                STR_NONE);
     }
+    arena_done(&a);
+}
+
+/* Of the documents of a site, only the destinations and the hosts reach other hosts than gateways.
+ * Most edits keep them. */
+static bool changes_sites(const struct object_change *change)
+{
+    uint64_t difference = 0;
+
+    for (size_t i = 0; i < change->gone_count; i++)
+        difference -= view_site_digest(change->gone[i]);
+    for (size_t i = 0; i < change->come_count; i++)
+        difference += view_site_digest(change->come[i]);
+    return difference != 0;
 }
 
 /* A reserve has what callers need. Delegates name no gateway, and so count as for the mesh. */
@@ -384,7 +402,6 @@ static void mark_object(struct change_set *t, const struct catalog *c, const str
 
     t->affects_reserves |= may_be_in_reserve(o);
     mark_selector(t, c, o);
-    mark_published(t, c, o);
     if (refusals_are_in(o))
         change_set_add(t, VIEW_REFUSALS, o->meta.ns, STR_NONE);
     if (needs_rebuild(c, o)) {
@@ -419,14 +436,19 @@ static void mark_object(struct change_set *t, const struct catalog *c, const str
 bool change_set_add_objects(struct change_set *t, const struct catalog *c,
                             const struct object_change *change)
 {
+    const bool has_sites = changes_sites(change);
     bool are_local = true;
 
     for (size_t i = 0; i < change->gone_count; i++) {
         mark_object(t, c, change->gone[i]);
+        if (has_sites)
+            mark_published(t, c, change->gone[i]);
         are_local &= !needs_rebuild(c, change->gone[i]);
     }
     for (size_t i = 0; i < change->come_count; i++) {
         mark_object(t, c, change->come[i]);
+        if (has_sites)
+            mark_published(t, c, change->come[i]);
         are_local &= !needs_rebuild(c, change->come[i]);
     }
     return !are_local;

@@ -19,7 +19,9 @@ enum view_name {
     VIEW_LABEL,      /* KEY, VALUE of a workload: policies that select it */
     VIEW_REFUSALS,   /* NAMESPACE of policies that refuse by identity */
     VIEW_HOST_CLASS, /* the shared view of a host class (view_cache.h) */
-    VIEW_GATEWAYS,   /* what gateways see: rules that are bound to one, and all services */
+    VIEW_GATEWAYS,   /* Gateways, and the rules that are bound to one */
+    VIEW_SERVICES,   /* any service, for views that search all of them */
+    VIEW_SITES,      /* a completed host name: the sites that lead to it */
     VIEW_ANYTHING,   /* for readers that every change affects */
     VIEW_EVERYBODY,  /* each reader has it */
 };

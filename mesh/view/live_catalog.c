@@ -7,7 +7,6 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_networks.h"
-#include "mesh/kinds/virtual_service.h"
 
 #define REPLACED_BYTES (1u << 20) /* garbage that is tolerated before a full rebuild */
 
@@ -212,18 +211,25 @@ static bool update_services(struct live_catalog *c, const struct catalog_input *
 
 /* ---- updates ---- */
 
-static bool has_gateway(const struct catalog *c, struct object *const *list, size_t count)
+static bool has_gateway(struct object *const *list, size_t count)
 {
     bool has = false;
 
-    for (size_t i = 0; i < count && !has; i++) {
-        const struct virtual_service *vs = list[i]->spec;
-        const enum kind_id kind = list[i]->meta.kind->id;
-
-        has = kind == KIND_GATEWAY || (kind == KIND_VIRTUAL_SERVICE && vs->gateways_count > 0 &&
-                                       c->namespace_gateways.n > 0);
-    }
+    for (size_t i = 0; i < count && !has; i++)
+        has = list[i]->meta.kind->id == KIND_GATEWAY;
     return has;
+}
+
+static uint64_t digest_routes(const struct catalog_input *in, struct object *const *list,
+                              size_t count)
+{
+    uint64_t sum = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        if (list[i]->meta.kind->id == KIND_VIRTUAL_SERVICE)
+            sum += gateway_identities_digest(in, list[i]);
+    }
+    return sum;
 }
 
 /* Hosts get the identities of the gateways. A Gateway can be the first or last to select one,
@@ -233,8 +239,11 @@ static bool changes_gateways(const struct live_catalog *c, const struct catalog_
 {
     struct catalog_input all;
 
-    if (!has_gateway(&c->catalog, change->gone, change->gone_count) &&
-        !has_gateway(&c->catalog, change->come, change->come_count))
+    if (!has_gateway(change->gone, change->gone_count) &&
+        !has_gateway(change->come, change->come_count) &&
+        (c->catalog.namespace_gateways.n == 0 ||
+         digest_routes(in, change->gone, change->gone_count) ==
+             digest_routes(in, change->come, change->come_count)))
         return false;
     registrations_all(&c->registrations, in, a, &all);
     return !str_eq(gateway_identities_list(&all, GATEWAY_OF_MESH, a),

@@ -305,6 +305,7 @@ static void want_passed(struct view_builder *x, const struct object *gateway,
 {
     if (!server->tls || server->tls->mode != SERVER_TLS_AUTO_PASSTHROUGH)
         return;
+    view_record_name(x, VIEW_SERVICES, STR_NONE, STR_NONE);
     for (size_t i = 0; i < x->all->service_count; i++) {
         const struct service *s = x->all->services[i];
 

@@ -18,7 +18,7 @@ static void mark_service(struct change_set *t, const struct catalog *all, struct
         return;
     arena_init(&a);
     change_set_add(t, VIEW_HOST, model_fqdn(&a, fqdn, ns, all->domain), STR_NONE);
-    change_set_add(t, VIEW_GATEWAYS, STR_NONE, STR_NONE);
+    change_set_add(t, VIEW_SERVICES, STR_NONE, STR_NONE);
     arena_done(&a);
 }
 

@@ -56,6 +56,8 @@ void host_class_add_rule(struct host_class *a, const struct object *o);
 
 void view_put_selectors(struct view_builder *x); /* mesh/catalog/selectors.h */
 void view_put_sites(struct view_builder *x);     /* mesh/catalog/site_routes.h */
+/* A digest of all that view_put_sites() reads of a document; 0 if that is nothing. */
+uint64_t view_site_digest(const struct object *o);
 
 struct destination_rule;
 

@@ -86,7 +86,7 @@ static void find_neighbours(struct refusing_service *r)
 {
     const struct catalog *all = r->x->all;
 
-    view_record_name(r->x, VIEW_GATEWAYS, STR_NONE, STR_NONE); /* every new service marks it */
+    view_record_name(r->x, VIEW_SERVICES, STR_NONE, STR_NONE);
     for (size_t i = 0; i < all->service_count; i++) {
         const struct service *s = all->services[i];
 

@@ -34,6 +34,30 @@ static void add_site(struct view_builder *x, const struct object *o, const struc
     }
 }
 
+uint64_t view_site_digest(const struct object *o)
+{
+    const struct virtual_service *vs = site_virtual_service(o);
+    struct buf text;
+    uint64_t digest;
+
+    if (!vs || vs->hosts_count == 0)
+        return 0;
+    buf_init(&text, SIZE_MAX / 2);
+    buf_printf(&text, "%.*s %.*s %lld %.*s", STR_ARG(o->meta.ns), STR_ARG(o->meta.name),
+               (long long)o->meta.created_ms, STR_ARG(vs->hosts[0]));
+    for (const struct http_rule *r = vs->http; r && r < vs->http + vs->http_count; r++) {
+        for (size_t k = 0; k < r->route_count; k++) {
+            const struct destination *d = &r->route[k].destination;
+
+            buf_printf(&text, "\n%.*s %u %.*s", STR_ARG(d->host), d->port.number,
+                       STR_ARG(site_forwarded_host(vs, r)));
+        }
+    }
+    digest = str_hash(buf_str(&text));
+    buf_done(&text);
+    return digest;
+}
+
 static void find_sites(struct view_builder *x, const struct local_service *s,
                        struct site_routes *to)
 {
@@ -51,7 +75,6 @@ static void find_sites(struct view_builder *x, const struct local_service *s,
         add_site(x, sorted[i], s, to);
 }
 
-/* put_own_service() records the name of each service, which a change of its sites marks. */
 void view_put_sites(struct view_builder *x)
 {
     struct json_writer w = json_writer(&x->to.text);
@@ -65,6 +88,7 @@ void view_put_sites(struct view_builder *x)
         const struct local_service *s = &x->v->services[i];
         struct site_routes list = {0};
 
+        view_record_name(x, VIEW_SITES, s->fqdn, STR_NONE);
         find_sites(x, s, &list);
         if (list.count > 0 && !map_put(&written, s->fqdn, x))
             site_routes_write(&list, s, &w);

@@ -591,8 +591,8 @@ TEST(a_new_service_is_urgent_for_its_callers_and_for_all_if_a_document_defines_i
     begin(&r);
     r.is_forgotten[1] = true;
     (void)told_at_once(&r);
-    r.offers[1].address = 1; /* ratings: its caller, its host and the gateway */
-    CHECK_INT(told_at_once(&r), 1u << 0 | 1u << 1 | 1u << 5);
+    r.offers[1].address = 1; /* ratings: its caller and its host */
+    CHECK_INT(told_at_once(&r), 1u << 0 | 1u << 1);
     CHECK_INT(told_of(&r, "ServiceEntry", "outside", 0), ALL_BUILT - 1);
     end(&r);
 }
