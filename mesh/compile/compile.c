@@ -12,6 +12,7 @@
 #include "mesh/compile/own_headers.h"
 #include "mesh/catalog/root_trust.h"
 #include "mesh/compile/parts.h"
+#include "mesh/compile/shared_port.h"
 #include "mesh/compile/tls_rules.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/authorization_policy.h"
@@ -230,9 +231,6 @@ static void find_rules(struct compiler *b)
     b->rules = ARENA_ARRAY(&b->tmp, n + 1, struct rules);
     b->policies = ARENA_ARRAY(&b->tmp, n + 1, struct policy_rule);
     b->gateways = ARENA_ARRAY(&b->tmp, n + 1, struct object *);
-    b->limits = ARENA_ARRAY(&b->tmp, n + 1, struct object *);
-    b->authorizations = ARENA_ARRAY(&b->tmp, n + 1, struct object *);
-    b->authentications = ARENA_ARRAY(&b->tmp, n + 1, struct object *);
     for (size_t i = 0; i < n; i++) {
         struct object *o = b->c->objects[i];
 
@@ -241,12 +239,6 @@ static void find_rules(struct compiler *b)
         } else if (o->meta.kind->id == KIND_GATEWAY) {
             b->gateways[b->gateway_count++] = o;
             b->has_auto_passthrough |= gateway_has_auto_passthrough(o->spec);
-        } else if (o->meta.kind->id == KIND_RATE_LIMIT) {
-            b->limits[b->limit_count++] = o;
-        } else if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY) {
-            b->authorizations[b->authorization_count++] = o;
-        } else if (o->meta.kind->id == KIND_REQUEST_AUTHENTICATION) {
-            b->authentications[b->authentication_count++] = o;
         } else if (o->meta.kind->id == KIND_DESTINATION_RULE && selects_caller(b, o, o->spec)) {
             struct policy_rule *p = &b->policies[b->policy_count++];
 
@@ -266,9 +258,35 @@ static void find_rules(struct compiler *b)
     }
     compile_modules_begin(b);
     qsort(b->gateways, b->gateway_count, sizeof(struct object *), object_compare_age);
-    qsort(b->limits, b->limit_count, sizeof(struct object *), object_compare_age);
-    qsort(b->authorizations, b->authorization_count, sizeof(struct object *), object_compare_age);
-    qsort(b->authentications, b->authentication_count, sizeof(struct object *), object_compare_age);
+}
+
+static struct object **list_kind(struct compiler *b, enum kind_id kind, size_t *count)
+{
+    struct object_list list = {0};
+
+    for (size_t i = 0; i < b->documents.count; i++) {
+        if (b->documents.items[i]->meta.kind->id == kind)
+            object_list_add(&list, &b->tmp, b->documents.items[i]);
+    }
+    if (list.count > 1)
+        qsort(list.items, list.count, sizeof(struct object *), object_compare_age);
+    *count = list.count;
+    return list.items;
+}
+
+/* The policies of all names of a port count, and those of its successor. */
+static void choose_documents(struct compiler *b, const struct local_service *s)
+{
+    const struct shared_port own = shared_port_of(b, s), next = shared_port_of(b, s->successor);
+    const struct local_service **names =
+        ARENA_ARRAY(&b->tmp, own.count + next.count, const struct local_service *);
+
+    for (size_t i = 0; i < own.count + next.count; i++)
+        names[i] = i < own.count ? own.names[i] : next.names[i - own.count];
+    b->documents = candidates_for(&b->candidates, names, own.count + next.count, &b->tmp);
+    b->limits = list_kind(b, KIND_RATE_LIMIT, &b->limit_count);
+    b->authorizations = list_kind(b, KIND_AUTHORIZATION_POLICY, &b->authorization_count);
+    b->authentications = list_kind(b, KIND_REQUEST_AUTHENTICATION, &b->authentication_count);
 }
 
 /* The one VirtualService of a host for mesh callers: the most specific host, then the order of
@@ -433,6 +451,7 @@ void compile_end(struct compiler *b)
     map_done(&b->outbound);
     map_done(&b->any_address);
     map_done(&b->awaited);
+    candidates_done(&b->candidates);
     scope_done(&b->scope);
     inputs_done(&b->inputs);
     arena_done(&b->tmp);
@@ -443,8 +462,12 @@ static void fill_root(struct compiler *b)
     struct snapshot *s = b->out;
 
     s->revision = b->c->revision;
-    for (size_t i = 0; i < b->authorization_count; i++)
-        s->trials ^= authorization_is_dry_run(b->authorizations[i]) ? b->authorizations[i]->digest : 0;
+    for (size_t i = 0; i < b->c->object_count; i++) {
+        const struct object *o = b->c->objects[i];
+
+        if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && authorization_is_dry_run(o))
+            s->trials ^= o->digest;
+    }
     s->epoch = arena_str(&s->arena, b->c->epoch);
     s->trust_domain = arena_str(&s->arena, b->c->trust_domain);
     s->node = arena_str(&s->arena, b->self->host);
@@ -506,7 +529,10 @@ static struct snapshot *build(const struct catalog *c, const struct self *self, 
     compile_clusters(&b);
     compile_unknown(&b);
     compile_any_addresses(&b);
+    if (!as)
+        candidates_init(&b.candidates, c);
     for (size_t i = 0; !as && i < self->service_count; i++) {
+        choose_documents(&b, &self->services[i]);
         if (!self->services[i].is_gateway)
             compile_inbound(&b, &self->services[i]);
         else if (!self->services[i].calls.is_set) /* else it only calls */

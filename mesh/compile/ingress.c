@@ -224,7 +224,7 @@ void compile_inbound(struct compiler *b, const struct local_service *s)
     /* A container that has just restarted: its callers try another instance, where a 403 would be final. */
     if (s->lacks_rules && container_port_is_chosen(&s->labels, s->port))
         return;
-    t.from = scope_sidecar(b->c->objects, b->c->object_count, b->c->root_namespace, s->ns, &s->labels);
+    t.from = scope_sidecar(b->documents.items, b->documents.count, b->c->root_namespace, s->ns, &s->labels);
     t.spec = t.from ? t.from->spec : NULL;
     for (size_t i = 0; t.spec && i < t.spec->ingress_count; i++)
         take_ingress(&t, &t.spec->ingress[i]);

@@ -235,7 +235,7 @@ static enum mtls_mode inbound_mode(const struct compiler *b, const struct inboun
     if (in->tls)
         return MTLS_DISABLE;
     mode = shared_port_mtls_mode(b, s, in->port);
-    if (s->successor && catalog_service_mtls(b->c->objects, b->c->object_count, b->c->root_namespace,
+    if (s->successor && catalog_service_mtls(b->documents.items, b->documents.count, b->c->root_namespace,
                                              s->successor, s->successor->port).mode == MTLS_STRICT)
         return MTLS_STRICT;
     return mode == MTLS_PERMISSIVE && container_port_is_chosen(&s->labels, in->port) ? MTLS_STRICT : mode;

@@ -11,6 +11,7 @@
  */
 #pragma once
 
+#include "mesh/catalog/candidates.h"
 #include "mesh/catalog/scope.h"
 #include "mesh/compile/host_index.h"
 #include "mesh/compile/inputs.h"
@@ -139,7 +140,10 @@ struct compiler {
     struct object **gateways;    /* oldest first */
     size_t gateway_count;
     bool has_auto_passthrough; /* one of them has such a server */
-    struct object **limits;    /* RateLimits, oldest first */
+    struct candidate_index candidates;
+    /* Those for the service whose ports are compiled; the next lists have only its policies. */
+    struct object_list documents;
+    struct object **limits; /* RateLimits, oldest first */
     size_t limit_count;
     struct module_run *modules;     /* those that have something to compile */
     struct object **authorizations; /* AuthorizationPolicies, oldest first */

@@ -181,8 +181,8 @@ const struct object *compile_next_offer(struct compiler *b, const struct local_s
     const struct object *best = NULL;
     struct offer offer;
 
-    for (size_t i = 0; i < b->c->object_count; i++) {
-        const struct object *o = b->c->objects[i];
+    for (size_t i = 0; i < b->documents.count; i++) {
+        const struct object *o = b->documents.items[i];
 
         if (!catalog_offers(b->c, o, s, &b->tmp, &offer) || (after && compare_offers(o, after) <= 0) ||
             (best && compare_offers(o, best) > 0))

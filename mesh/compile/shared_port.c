@@ -51,14 +51,14 @@ bool shared_port_is_target(const struct shared_port *p, struct str ns,
 enum mtls_mode shared_port_mtls_mode(const struct compiler *b, const struct local_service *s,
                                      uint16_t port)
 {
-    const struct catalog *c = b->c;
     unsigned modes = 0;
     size_t at = 0;
 
     for (const struct local_service *name = s; name;
          name = port == s->port ? next_name(b, s, &at) : NULL)
-        modes |= BIT(
-            catalog_service_mtls(c->objects, c->object_count, c->root_namespace, name, port).mode);
+        modes |= BIT(catalog_service_mtls(b->documents.items, b->documents.count,
+                                          b->c->root_namespace, name, port)
+                         .mode);
     if (modes & BIT(MTLS_STRICT))
         return MTLS_STRICT;
     return modes & BIT(MTLS_PERMISSIVE) ? MTLS_PERMISSIVE : MTLS_DISABLE;

@@ -425,10 +425,11 @@ static bool loses_restriction(struct moves *m, const struct catalog *c, struct i
 
 /* While an edit is under way, the port may still serve under the former name or labels. `names` has
  * room for all services. */
-static void judge(struct moves *m, const struct catalog *c, struct instance *x,
+static void judge(struct moves *m, const struct candidate_index *documents, struct instance *x,
                   const struct local_service **names)
 {
     const struct local_service *declared = NULL, *accepted = NULL;
+    const struct catalog *c = documents->catalog;
     struct arena *a = &m->next.arena;
     struct restrictions now;
     size_t count = 0;
@@ -450,9 +451,9 @@ static void judge(struct moves *m, const struct catalog *c, struct instance *x,
     }
     if (!x->is_written || x->document.n)
         return;
-    now = port_policies_list(c, names, count, is_tcp(accepted ? accepted : declared), a);
+    now = port_policies_list(documents, names, count, is_tcp(accepted ? accepted : declared), a);
     if (!accepted) {
-        const struct restrictions with_http = port_policies_list(c, names, count, false, a);
+        const struct restrictions with_http = port_policies_list(documents, names, count, false, a);
 
         if (loses_restriction(m, c, x, declared, &now, &with_http))
             return;
@@ -489,6 +490,7 @@ const struct self *moves_judge(struct moves *m, const struct catalog *c)
     const struct agent_state *a = m->agent;
     const size_t count = a->self.service_count;
     const struct local_service **names;
+    struct candidate_index documents;
     struct local_service *marked;
 
     arena_done(&m->next.arena);
@@ -499,8 +501,10 @@ const struct self *moves_judge(struct moves *m, const struct catalog *c)
     follow_edit(m, &m->next);
     m->self = a->self;
     names = ARENA_ARRAY(&m->next.arena, count + 1, const struct local_service *);
+    candidates_init(&documents, c);
     EACH_INSTANCE (x, &m->next)
-        judge(m, c, x, names);
+        judge(m, &documents, x, names);
+    candidates_done(&documents);
     marked = ARENA_ARRAY(&m->next.arena, count + 1, struct local_service);
     for (size_t i = 0; i < count; i++) {
         marked[i] = a->self.services[i];

@@ -155,11 +155,9 @@ static void add_document(const struct catalog *c, const struct object *o, struct
         to->of_namespace++;
 }
 
-static void add_mode(const struct catalog *c, const struct local_service *s,
-                     struct restrictions *to, struct arena *a)
+static void add_mode(const struct catalog *c, struct mtls_choice choice, struct restrictions *to,
+                     struct arena *a)
 {
-    const struct mtls_choice choice = mode_at(c, s, s->port);
-
     if (choice.mode == MTLS_STRICT && choice.by)
         add_document(c, choice.by, &to->of[RESTRICTION_STRICT], a);
     else if (choice.mode == MTLS_STRICT) /* as every service on loopback is */
@@ -170,17 +168,22 @@ static void add_mode(const struct catalog *c, const struct local_service *s,
         to->has_namespace_mode = true;
 }
 
-struct restrictions port_policies_list(const struct catalog *c,
+struct restrictions port_policies_list(const struct candidate_index *documents,
                                        const struct local_service *const *names, size_t count,
                                        bool is_tcp, struct arena *a)
 {
     const uint16_t port = container_port_named(&names[0]->labels, names[0]->port);
+    const struct object_list list = candidates_for(documents, names, count, a);
+    const struct catalog *c = documents->catalog;
     struct restrictions all = {0};
 
     for (size_t i = 0; i < count; i++)
-        add_mode(c, names[i], &all, a);
-    for (size_t i = 0; i < c->object_count; i++) {
-        const struct object *o = c->objects[i];
+        add_mode(c,
+                 catalog_service_mtls(list.items, list.count, c->root_namespace, names[i],
+                                      names[i]->port),
+                 &all, a);
+    for (size_t i = 0; i < list.count; i++) {
+        const struct object *o = list.items[i];
         const enum restriction_kind kind = kind_of(o, port);
         bool applies = false;
 

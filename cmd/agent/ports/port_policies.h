@@ -7,7 +7,7 @@
  */
 #pragma once
 
-#include "mesh/catalog/catalog.h"
+#include "mesh/catalog/candidates.h"
 
 struct resource;
 
@@ -38,7 +38,7 @@ struct restrictions {
 
 /* `names` are the services that share one port. With `is_tcp`, what works only for HTTP is left
  * out. The texts of the result are in the arena. */
-struct restrictions port_policies_list(const struct catalog *c,
+struct restrictions port_policies_list(const struct candidate_index *documents,
                                        const struct local_service *const *names, size_t count,
                                        bool is_tcp, struct arena *a);
 /* Remove the documents that have been deleted, or protect nothing any more. The instance must have
