@@ -1,4 +1,4 @@
-/* P-256 and all signing with ECDSA by Nettle's hogweed, and X25519 by libsodium, for mbedTLS. This
+/* P-256, P-384 and P-521 by Nettle's hogweed, and X25519 by libsodium, for mbedTLS. This
  * file only converts numbers and points between the libraries. mbedTLS computes the rest.
  *
  * Flow:    mbedTLS's _ALT options leave ECDH and ECDSA to this file (pki/mbedtls.sh). For
@@ -9,7 +9,7 @@
  *          public values.
  * Errors:  mbedTLS's codes.
  */
-#define MBEDTLS_ALLOW_PRIVATE_ACCESS /* the coordinate X of a point */
+#define MBEDTLS_ALLOW_PRIVATE_ACCESS /* the coordinates of a point */
 #include <stdbool.h>
 #include <string.h>
 
@@ -28,10 +28,8 @@
 
 /* ---- numbers and points between the two libraries ---- */
 
-#define LIMB_BYTES  (GMP_NUMB_BITS / 8)
-#define P256_BYTES  32
-#define P521_BYTES  72                   /* in whole limbs; the longest number */
-#define POINT_BYTES (1 + 2 * P256_BYTES) /* uncompressed, SEC1 2.3.3 */
+#define LIMB_BYTES (GMP_NUMB_BITS / 8)
+#define P521_BYTES 72 /* in whole limbs; the longest number */
 
 /* In these functions `n` is the size of a number in bytes, and a multiple of LIMB_BYTES. */
 static void number_load(mpz_t z, const uint8_t *b, size_t n)
@@ -115,52 +113,49 @@ static int scalar_in(struct ecc_scalar *s, const struct ecc_curve *curve, const 
 }
 
 /* A point of the curve, not infinity, or MBEDTLS_ERR_ECP_INVALID_KEY. The caller clears. */
-static int point_in(struct ecc_point *p, const mbedtls_ecp_group *grp, const mbedtls_ecp_point *q)
+static int point_in(struct ecc_point *p, const struct ecc_curve *curve, const mbedtls_ecp_point *q)
 {
-    uint8_t b[POINT_BYTES];
-    size_t n = 0;
     mpz_t x, y;
-    int rc = mbedtls_ecp_point_write_binary(grp, q, MBEDTLS_ECP_PF_UNCOMPRESSED, &n, b, sizeof(b));
+    const int bad_x = number_in(x, &q->X, number_bytes(curve)),
+              bad_y = number_in(y, &q->Y, number_bytes(curve));
+    bool is_valid;
 
-    ecc_point_init(p, nettle_get_secp_256r1());
-    if (rc || n != POINT_BYTES)
-        return MBEDTLS_ERR_ECP_INVALID_KEY;
-    mpz_init(x);
-    mpz_init(y);
-    number_load(x, b + 1, P256_BYTES);
-    number_load(y, b + 1 + P256_BYTES, P256_BYTES);
-    if (!ecc_point_set(p, x, y))
-        rc = MBEDTLS_ERR_ECP_INVALID_KEY;
+    ecc_point_init(p, curve);
+    is_valid = !bad_x && !bad_y && mbedtls_mpi_cmp_int(&q->Z, 1) == 0 && ecc_point_set(p, x, y);
     mpz_clear(x);
     mpz_clear(y);
-    return rc;
+    return is_valid ? 0 : MBEDTLS_ERR_ECP_INVALID_KEY;
 }
 
-static bool is_p256(const mbedtls_ecp_group *grp)
+/* Returns NULL for the curves of which pki accepts no keys. */
+static const struct ecc_curve *curve_of(const mbedtls_ecp_group *grp)
 {
-    return grp->id == MBEDTLS_ECP_DP_SECP256R1;
+    if (grp->id == MBEDTLS_ECP_DP_SECP256R1)
+        return nettle_get_secp_256r1();
+    if (grp->id == MBEDTLS_ECP_DP_SECP384R1)
+        return nettle_get_secp_384r1();
+    return grp->id == MBEDTLS_ECP_DP_SECP521R1 ? nettle_get_secp_521r1() : NULL;
 }
 
 /* ---- multiplication of a point ---- */
 
-/* Multiply the generator of P-256. */
-static int generate_p256(mbedtls_ecp_group *grp, mbedtls_ecp_point *q, const mbedtls_mpi *d)
+static int multiply_generator(const struct ecc_curve *curve, mbedtls_ecp_point *q,
+                              const mbedtls_mpi *d)
 {
-    uint8_t b[POINT_BYTES] = {4};
     struct ecc_scalar s;
     struct ecc_point p;
     mpz_t x, y;
-    int rc = scalar_in(&s, nettle_get_secp_256r1(), d);
+    int rc = scalar_in(&s, curve, d);
 
     if (rc == 0) {
-        ecc_point_init(&p, nettle_get_secp_256r1());
+        ecc_point_init(&p, curve);
         ecc_point_mul_g(&p, &s);
         mpz_init(x);
         mpz_init(y);
         ecc_point_get(&p, x, y);
-        number_store(b + 1, P256_BYTES, x);
-        number_store(b + 1 + P256_BYTES, P256_BYTES, y);
-        rc = mbedtls_ecp_point_read_binary(grp, q, b, sizeof(b));
+        rc = number_out(&q->X, x, number_bytes(curve));
+        rc = rc ? rc : number_out(&q->Y, y, number_bytes(curve));
+        rc = rc ? rc : mbedtls_mpi_lset(&q->Z, 1);
         mpz_clear(x);
         mpz_clear(y);
         ecc_point_clear(&p);
@@ -197,8 +192,8 @@ int __wrap_mbedtls_ecp_mul(mbedtls_ecp_group *grp, mbedtls_ecp_point *r, const m
 {
     if (grp->id == MBEDTLS_ECP_DP_CURVE25519)
         return multiply_x25519(grp, r, m, p);
-    if (is_p256(grp) && p == &grp->G)
-        return generate_p256(grp, r, m);
+    if (curve_of(grp) && p == &grp->G)
+        return multiply_generator(curve_of(grp), r, m);
     return __real_mbedtls_ecp_mul(grp, r, m, p, f_rng, p_rng);
 }
 
@@ -233,24 +228,25 @@ int mbedtls_ecdh_compute_shared(mbedtls_ecp_group *grp, mbedtls_mpi *z, const mb
                                 const mbedtls_mpi *d, int (*f_rng)(void *, unsigned char *, size_t),
                                 void *p_rng)
 {
+    const struct ecc_curve *curve = curve_of(grp);
     struct ecc_scalar s;
     struct ecc_point p;
     mpz_t x;
     int rc, bad;
 
-    if (!is_p256(grp))
+    if (!curve)
         return shared_by_ecp_mul(grp, z, q, d, f_rng, p_rng);
-    rc = scalar_in(&s, nettle_get_secp_256r1(), d);
-    bad = point_in(&p, grp, q);
+    rc = scalar_in(&s, curve, d);
+    bad = point_in(&p, curve, q);
     if (rc == 0)
         rc = bad;
     if (rc == 0) {
         /* The order is prime and the point is on the curve: the product is never infinity. */
         ecc_point_mul(&p, &s, &p);
-        mpz_init2(x, P256_BYTES * 8);
+        mpz_init2(x, number_bytes(curve) * 8);
         ecc_point_get(&p, x, NULL);
-        rc = number_out(z, x, P256_BYTES);
-        number_wipe(x, P256_BYTES);
+        rc = number_out(z, x, number_bytes(curve));
+        number_wipe(x, number_bytes(curve));
     }
     ecc_point_clear(&p);
     scalar_wipe(&s);
@@ -273,16 +269,6 @@ static void draw_bytes(void *arg, size_t n, uint8_t *to)
         d->rc = d->f_rng(d->p_rng, to, n);
     if (d->rc)
         memset(to, 1, n); /* any number but 0, which would be drawn again forever */
-}
-
-/* Returns NULL for the curves of which pki accepts no keys. */
-static const struct ecc_curve *curve_of(const mbedtls_ecp_group *grp)
-{
-    if (is_p256(grp))
-        return nettle_get_secp_256r1();
-    if (grp->id == MBEDTLS_ECP_DP_SECP384R1)
-        return nettle_get_secp_384r1();
-    return grp->id == MBEDTLS_ECP_DP_SECP521R1 ? nettle_get_secp_521r1() : NULL;
 }
 
 /* Nettle signs on every curve, because mbedTLS 3.6.7 has a side channel (CVE-2026-93835). */
@@ -311,13 +297,14 @@ int mbedtls_ecdsa_sign(mbedtls_ecp_group *grp, mbedtls_mpi *r, mbedtls_mpi *s, c
     return rc;
 }
 
-static bool hogweed_accepts(const mbedtls_ecp_group *grp, const uint8_t *hash, size_t n,
+static bool hogweed_accepts(const struct ecc_curve *curve, const uint8_t *hash, size_t n,
                             const mbedtls_ecp_point *q, const mbedtls_mpi *r, const mbedtls_mpi *s)
 {
     struct dsa_signature sig;
     struct ecc_point p;
-    int bad_q = point_in(&p, grp, q);
-    int bad_r = number_in(sig.r, r, P256_BYTES), bad_s = number_in(sig.s, s, P256_BYTES);
+    int bad_q = point_in(&p, curve, q);
+    int bad_r = number_in(sig.r, r, number_bytes(curve)),
+        bad_s = number_in(sig.s, s, number_bytes(curve));
     bool accepts = !bad_q && !bad_r && !bad_s && ecdsa_verify(&p, n, hash, &sig);
 
     dsa_signature_clear(&sig);
@@ -335,8 +322,8 @@ static bool is_below_order(const mbedtls_ecp_group *grp, const mbedtls_mpi *m)
 int mbedtls_ecdsa_verify(mbedtls_ecp_group *grp, const unsigned char *hash, size_t n,
                          const mbedtls_ecp_point *q, const mbedtls_mpi *r, const mbedtls_mpi *s)
 {
-    if (is_p256(grp) && is_below_order(grp, r) && is_below_order(grp, s) &&
-        hogweed_accepts(grp, hash, n, q, r, s))
+    if (curve_of(grp) && is_below_order(grp, r) && is_below_order(grp, s) &&
+        hogweed_accepts(curve_of(grp), hash, n, q, r, s))
         return 0;
     return mbedtls_ecdsa_verify_restartable(grp, hash, n, q, r, s, NULL);
 }

@@ -13,17 +13,18 @@ from mesh import Failed, Host, Process
 
 AES, CHACHA = "TLS_AES_128_GCM_SHA256", "TLS_CHACHA20_POLY1305_SHA256"
 CONNECTIONS = Load(paths("/"), 100, ("-c", 100, "--h1"))
+CONNECTIONS_P384 = Load(paths("/"), 100, ("-c", 100, "--h1", "--groups", "P-384"))
 MESSAGES = 1000
 UPGRADE = f"GET / HTTP/1.1\r\nhost: {SITE}\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n".encode()
 
 
-def handshakes(e: Edge, key: str) -> Job:
+def handshakes(e: Edge, key: str, load: Load = CONNECTIONS) -> Job:
     e.publish("".join(site(name, BACKEND, key) for name in e.words(e.size)), key)
-    return e.load(CONNECTIONS)
+    return e.load(load)
 
 
-def nginx_handshakes(key: str) -> Control[Edge]:
-    return Control("nginx", lambda e: e.nginx(CONNECTIONS, more=nginx_sites(e), key=key))
+def nginx_handshakes(key: str, load: Load = CONNECTIONS) -> Control[Edge]:
+    return Control("nginx", lambda e: e.nginx(load, more=nginx_sites(e), key=key))
 
 
 def passed_names(e: Edge) -> list[str]:
@@ -120,6 +121,13 @@ GZIP = Control[Edge](
 rows = Rows(Edge)
 add = rows.add
 add("gateway/handshake-p256", FLAT, (50, "sites"), lambda e: handshakes(e, "ec"), nginx_handshakes("ec"))
+add(
+    "gateway/exchange-p384",
+    FLAT,
+    (10, "sites"),
+    lambda e: handshakes(e, "ec", CONNECTIONS_P384),
+    nginx_handshakes("ec", CONNECTIONS_P384),
+)
 add("gateway/handshake-rsa", FLAT, (10, "sites"), lambda e: handshakes(e, "rsa"), nginx_handshakes("rsa"))
 add("gateway/passthrough", FLAT, (100, "names"), passthrough, Control("HAProxy", haproxy_passthrough))
 add_transfer("gateway/download-aes", lambda e: download(e, AES))

@@ -328,7 +328,7 @@ TEST(public_keys_and_secrets_agree_with_the_arithmetic_of_mbedtls)
         mbedtls_ecp_group_init(&g);
         mbedtls_mpi_init(&d), mbedtls_mpi_init(&z);
         mbedtls_ecp_point_init(&q), mbedtls_ecp_point_init(&want);
-        CHECK_INT(mbedtls_ecp_group_load(&g, curves[i % 2 * 3]), 0);
+        CHECK_INT(mbedtls_ecp_group_load(&g, curves[i % COUNT(curves)]), 0);
         CHECK_INT(mbedtls_ecdh_gen_public(&g, &d, &q, draw_seeded, &seed), 0);
         CHECK_INT(mbedtls_ecp_mul_restartable(&g, &want, &d, &g.G, draw, NULL, NULL), 0);
         CHECK_INT(mbedtls_ecp_point_cmp(&q, &want), 0);
