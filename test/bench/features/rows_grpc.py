@@ -6,7 +6,7 @@ import subprocess
 
 from features.documents import strict, to
 from features.row import FLAT, GROWS, SMALL_CHANGE, Job, Rows, Size
-from features.scene import Scene, expect
+from features.scene import FIRST_PORT, Scene, expect
 from growth_shapes import document
 from mesh import APPS, PYTHON, Process, wait_until
 
@@ -32,7 +32,8 @@ class Proxyless(Scene):
             "orders", None, run_as=USER, direct_grpc="true", workload_api="true", **{"jwt.vault": "vault"}
         )
         for i, name in enumerate(self.words(self.scaled(SERVICES))):
-            self.shop.service(name, 10000 + i, protocol="grpc")
+            self.shop.service(name, FIRST_PORT + i, protocol="grpc")
+        self.start_app(self.shop, self.scaled(SERVICES))
         self.shop.join()
         self.apply(strict())
         wait_until("there is a certificate", (self.shop.dir / "grpc/default.orders/cert.pem").exists)
