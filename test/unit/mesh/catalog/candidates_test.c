@@ -101,7 +101,7 @@ static size_t check_service(struct world *w, const struct candidate_index *x,
 TEST(no_document_that_applies_is_left_out)
 {
     static const char *const labels[] = {"app=a", "app=b,tier=x", "app=c,tier=y", "tier=x",
-                                         GATEWAY_NAME_LABEL "=a"};
+                                         (GATEWAY_NAME_LABEL "=a")};
     size_t listed = 0, all = 0;
     uint64_t seed = 1;
 
