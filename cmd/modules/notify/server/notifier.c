@@ -333,5 +333,6 @@ void notifier_free(void *notifier)
 void notifier_retry(struct notifier *n)
 {
     problem_clear(&n->messages.problem);
-    task_wake(&n->task, NOTE_SETTINGS);
+    if (n->messages.retry.failures > 0 || n->heartbeats.retry.failures > 0)
+        task_wake(&n->task, NOTE_SETTINGS);
 }
