@@ -1,6 +1,6 @@
 /* An index of the documents that may apply to a workload: policies, PeerAuthentications, Sidecars,
- * Services and ServiceEntries. It only shortens the list that the usual rules then search, so that a
- * host does not compare each of its services with each of its documents.
+ * Services and ServiceEntries. It only shortens the list that the usual rules then search, so that
+ * a host does not compare each of its services with each of its documents.
  *
  * Ownership: it borrows the catalog, whose documents must not change meanwhile.
  * Threads:   pure, any.
