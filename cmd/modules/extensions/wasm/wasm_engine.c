@@ -197,10 +197,19 @@ static char *new_buffer(void)
     return p == MAP_FAILED ? NULL : p;
 }
 
+/* The collector finds values on the stack, but AddressSanitizer keeps arrays elsewhere. */
+static js protect(js context, js value)
+{
+    if (value)
+        jsc.JSValueProtect(context, value);
+    return value;
+}
+
 static js share(js context, const void *bytes, size_t n, js *exception)
 {
-    return jsc.JSObjectMakeArrayBufferWithBytesNoCopy(context, (void *)(uintptr_t)bytes, n,
-                                                      keep_buffer, NULL, exception);
+    return protect(context,
+                   jsc.JSObjectMakeArrayBufferWithBytesNoCopy(context, (void *)(uintptr_t)bytes, n,
+                                                              keep_buffer, NULL, exception));
 }
 
 int wasm_engine_open(struct wasm_engine *e, struct str code, struct err *err)
@@ -225,7 +234,8 @@ int wasm_engine_open(struct wasm_engine *e, struct str code, struct err *err)
     arguments[2] = share(context, scratch, WASM_BUFFER_BYTES, &exception);
     arguments[3] = share(context, &e->progress, sizeof(e->progress), &exception);
     arguments[4] = share(context, code.p, code.n, &exception); /* it is not written */
-    arguments[5] = jsc.JSObjectMakeFunctionWithCallback(context, NULL, call_native);
+    arguments[5] =
+        protect(context, jsc.JSObjectMakeFunctionWithCallback(context, NULL, call_native));
     if (exception)
         return report_exception(context, exception, err);
     e->handle =
