@@ -71,7 +71,7 @@ def test_a_module_that_fails_ends_and_its_strategy_holds(edge):
     edge.start()
     assert ask(edge.port)[0] == 200
     assert ask(edge.port, "loop")[0] == 503 == ask(edge.port)[0]  # FAIL_CLOSE
-    assert "processor time" in edge.log.read_text()
+    wait_until("the cause is logged", lambda: "processor time" in edge.log.read_text())
     edge.write("plugin.yaml", plugin(failStrategy="FAIL_OPEN"))
     edge.wait_revision(2)
     assert "x-seen" in ask(edge.port)[1]
