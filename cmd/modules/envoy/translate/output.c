@@ -156,7 +156,13 @@ static size_t count_bytes(const struct map *resources)
 void envoy_check_sizes(struct translator *t)
 {
     for (enum xds_type type = 0; type < XDS_TYPES; type++) {
-        if (count_bytes(&t->out->resources[type]) > TYPE_BYTES)
+        size_t bytes = count_bytes(&t->out->resources[type]);
+
+        if (type == XDS_SECRET)
+            bytes += count_bytes(&t->out->respelled);
+        if (type == XDS_CLUSTER)
+            bytes += count_bytes(&t->out->unwarmed);
+        if (bytes > TYPE_BYTES)
             refuse_size(t, str_cstr(xds_type_name(type)));
     }
 }
