@@ -320,7 +320,7 @@ TEST(public_keys_and_secrets_agree_with_the_arithmetic_of_mbedtls)
 {
     uint64_t seed = 1;
 
-    for (size_t i = 0; i < 60; i++) {
+    for (size_t i = 0; i < 30 * COUNT(curves); i++) {
         mbedtls_ecp_group g;
         mbedtls_ecp_point q, want;
         mbedtls_mpi d, z;
