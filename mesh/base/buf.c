@@ -74,6 +74,13 @@ void buf_shrink(struct buf *b)
         resize(b, b->n + 1);
 }
 
+void buf_reserve(struct buf *b, size_t n)
+{
+    n = MIN(n, b->max - b->n);
+    if (n >= b->cap - b->n)
+        resize(b, b->n + n + 1);
+}
+
 /* Make room for up to `n` more bytes and a NUL; returns how many really fit. */
 static size_t make_room(struct buf *b, size_t n)
 {

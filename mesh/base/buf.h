@@ -30,6 +30,7 @@ void buf_truncate(struct buf *b, size_t n); /* keeps the first n bytes, which it
 void buf_rewind(struct buf *b, size_t n);   /* the same, and forgets the failure */
 void buf_remove(struct buf *b, size_t from, size_t n); /* takes out n bytes, which it must have */
 void buf_shrink(struct buf *b);                        /* gives back the memory that is not in use */
+void buf_reserve(struct buf *b, size_t n);             /* so that n more bytes need no copy */
 
 void buf_add(struct buf *b, struct str s);
 void buf_adds(struct buf *b, const char *cstr);

@@ -2,12 +2,20 @@
 
 #include <string.h>
 
+#include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
 
 /* Entries stand in insertion order; slots hold index + 1 into them, found by linear probing.
  * A deleted entry keeps its slot (its value is NULL), and both go when the map next grows. */
 
 #define FIRST_CAP 8
+#define LARGE_CAP 32          /* from which the keys share an arena */
+#define IN_ARENA  (1ull << 63) /* a flag in the hash of an entry */
+
+static uint64_t hash_of(struct str key)
+{
+    return str_hash(key) & ~IN_ARENA;
+}
 
 void map_init(struct map *m)
 {
@@ -21,7 +29,8 @@ static void free_key(struct map_entry *e)
         char *owned;
     } key = {.given = e->key.p};
 
-    mem_free(key.owned);
+    if (!(e->hash & IN_ARENA))
+        mem_free(key.owned);
     e->key = STR_NONE;
 }
 
@@ -29,6 +38,9 @@ void map_done(struct map *m)
 {
     for (size_t i = 0; i < m->used; i++)
         free_key(&m->entries[i]);
+    if (m->keys)
+        arena_done(m->keys);
+    mem_free(m->keys);
     mem_free(m->entries);
     mem_free(m->slots);
     *m = (struct map){0};
@@ -44,8 +56,8 @@ static void put_slot(struct map *m, uint64_t hash, size_t index)
     m->slots[i] = (uint32_t)(index + 1);
 }
 
-/* Squeeze deleted entries out, and double if the live ones need it. */
-static void rebuild(struct map *m)
+/* Squeeze deleted entries out, and grow if the live ones and `more` need it. */
+static void rebuild(struct map *m, size_t more)
 {
     size_t kept = 0;
 
@@ -60,12 +72,30 @@ static void rebuild(struct map *m)
         m->cap = FIRST_CAP;
     else if (kept >= m->cap / 2)
         m->cap *= 2;
+    while (m->cap < kept + more)
+        m->cap *= 2;
     m->entries = mem_realloc(m->entries, m->cap * sizeof(*m->entries));
     m->slot_count = m->cap * 2;
     mem_free(m->slots);
     m->slots = mem_array(m->slot_count, sizeof(*m->slots));
     for (size_t i = 0; i < kept; i++)
         put_slot(m, m->entries[i].hash, i);
+}
+
+void map_reserve(struct map *m, size_t count)
+{
+    if (m->used + count > m->cap)
+        rebuild(m, count);
+}
+
+/* An arena cannot free one key, so a map in which keys come and go allocates each by itself. */
+static struct map_entry new_entry(struct map *m, struct str key, uint64_t hash, void *value)
+{
+    if (m->has_deleted || m->cap < LARGE_CAP)
+        return (struct map_entry){{str_dup(key), key.n}, hash, value};
+    if (!m->keys)
+        m->keys = MEM_NEW(struct arena);
+    return (struct map_entry){arena_str(m->keys, key), hash | IN_ARENA, value};
 }
 
 static struct map_entry *lookup(const struct map *m, struct str key, uint64_t hash)
@@ -77,7 +107,7 @@ static struct map_entry *lookup(const struct map *m, struct str key, uint64_t ha
     for (size_t i = (size_t)hash & mask; m->slots[i]; i = (i + 1) & mask) {
         struct map_entry *e = &m->entries[m->slots[i] - 1];
 
-        if (e->value && e->hash == hash && str_eq(e->key, key))
+        if (e->value && (e->hash & ~IN_ARENA) == hash && str_eq(e->key, key))
             return e;
     }
     return NULL;
@@ -85,14 +115,14 @@ static struct map_entry *lookup(const struct map *m, struct str key, uint64_t ha
 
 void *map_get(const struct map *m, struct str key)
 {
-    struct map_entry *e = lookup(m, key, str_hash(key));
+    struct map_entry *e = lookup(m, key, hash_of(key));
 
     return e ? e->value : NULL;
 }
 
 void *map_put(struct map *m, struct str key, void *value)
 {
-    uint64_t hash = str_hash(key);
+    uint64_t hash = hash_of(key);
     struct map_entry *e = lookup(m, key, hash);
     void *old;
 
@@ -102,13 +132,8 @@ void *map_put(struct map *m, struct str key, void *value)
         e->value = value;
         return old;
     }
-    if (m->used == m->cap)
-        rebuild(m);
-    e = &m->entries[m->used];
-    *e = (struct map_entry){
-        {str_dup(key), key.n},
-        hash, value
-    };
+    map_reserve(m, 1);
+    m->entries[m->used] = new_entry(m, key, hash, value);
     put_slot(m, hash, m->used);
     m->used++;
     m->count++;
@@ -117,7 +142,7 @@ void *map_put(struct map *m, struct str key, void *value)
 
 void *map_del(struct map *m, struct str key)
 {
-    struct map_entry *e = lookup(m, key, str_hash(key));
+    struct map_entry *e = lookup(m, key, hash_of(key));
     void *old;
 
     if (!e)
@@ -125,6 +150,7 @@ void *map_del(struct map *m, struct str key)
     old = e->value;
     e->value = NULL; /* the key stays until rebuild: the caller may be holding it */
     m->count--;
+    m->has_deleted = true;
     return old;
 }
 

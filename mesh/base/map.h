@@ -8,6 +8,8 @@
 #include "mesh/base/base.h"
 #include "mesh/base/str.h"
 
+struct arena;
+
 struct map_entry {
     struct str key; /* owned by the map, with a NUL behind */
     uint64_t hash;
@@ -20,10 +22,13 @@ struct map {
     size_t count;              /* live entries */
     uint32_t *slots;           /* open addressing: index + 1 into entries */
     size_t slot_count;
+    struct arena *keys; /* holds the keys of a large map, until the first deletion */
+    bool has_deleted;
 };
 
 void map_init(struct map *m);
 void map_done(struct map *m);
+void map_reserve(struct map *m, size_t count); /* make room for so many more entries */
 void *map_get(const struct map *m, struct str key); /* NULL if absent */
 void *map_put(struct map *m, struct str key, void *value); /* value != NULL; returns the old one */
 void *map_del(struct map *m, struct str key);              /* returns the old value or NULL */

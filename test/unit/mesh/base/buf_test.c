@@ -249,3 +249,18 @@ TEST(a_nul_follows_the_contents_after_any_changes)
         mem_free(stolen);
     }
 }
+
+TEST(reserved_room_is_used_without_a_copy)
+{
+    const char *start;
+    struct buf b;
+
+    buf_init(&b, 5000);
+    buf_adds(&b, "ab");
+    buf_reserve(&b, SIZE_MAX);
+    start = b.p;
+    while (b.n < 5000)
+        buf_addc(&b, 'c');
+    CHECK(b.p == start && !b.failed && str_starts(buf_str(&b), STR("abc")));
+    buf_done(&b);
+}

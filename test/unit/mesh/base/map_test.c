@@ -104,3 +104,24 @@ TEST(endless_put_and_delete_does_not_grow)
     CHECK(m.cap <= 32);
     map_done(&m);
 }
+
+TEST(keys_of_a_large_map_survive_growth_and_deletions)
+{
+    char text[STR_UINT_MAX];
+    const struct map_entry *e;
+    struct map m = {0};
+    size_t next = 1;
+
+    map_reserve(&m, 100);
+    for (size_t i = 0; i < 1000; i++) {
+        CHECK(!map_put(&m, str_of_uint(i, text), &m));
+        if (i >= 500)
+            CHECK(map_del(&m, str_of_uint(2 * (i - 500), text)) == &m);
+    }
+    for (size_t i = 0; (e = map_each(&m, &i)); next += 2) {
+        CHECK(str_eq(e->key, str_of_uint(next, text)));
+        CHECK(map_get(&m, e->key) == &m);
+    }
+    CHECK_INT(next, 1001);
+    map_done(&m);
+}
