@@ -66,12 +66,14 @@ enum endpoint_list catalog_endpoint_list(const struct workload *w);
 struct resource;
 struct resources;
 
-/* A decoded service or document, shared by all catalogs that have the resource. */
+/* A decoded service, document or list of endpoints, shared by all catalogs that have the resource. */
 struct read_resource {
     /* for a service, its first block follows the struct and usually suffices */
     struct arena arena;
     struct service *service;
-    struct object *object; /* one of the two */
+    struct object *object;
+    struct workload **workloads; /* if it is neither of these */
+    size_t workload_count;
 };
 
 /* Return the resources of by_key, sorted by key. The caller frees the array. */

@@ -102,6 +102,7 @@ void resources_copy(struct resources *to, const struct resources *from)
 {
     const struct map_entry *e;
 
+    map_reserve(&to->by_key, from->by_key.count);
     for (size_t i = 0; (e = map_each(&from->by_key, &i));)
         resources_add(to, e->key, e->value);
     to->known = service_table_ref(from->known);
@@ -109,20 +110,23 @@ void resources_copy(struct resources *to, const struct resources *from)
 
 static int by_key(const void *a, const void *b)
 {
-    const struct resource *const *x = a, *const *y = b;
+    const struct map_entry *const *x = a, *const *y = b;
 
-    return str_cmp(resource_key(*x), resource_key(*y));
+    return str_cmp((*x)->key, (*y)->key);
 }
 
 struct resource **resources_sorted(const struct resources *r)
 {
-    struct resource **list = mem_alloc((r->by_key.count + 1) * sizeof(struct resource *));
-    const struct map_entry *e;
-    size_t n = 0;
+    const size_t count = r->by_key.count;
+    const struct map_entry **entries = mem_array(count, sizeof(const struct map_entry *));
+    struct resource **list = mem_array(count, sizeof(struct resource *));
 
-    for (size_t i = 0; (e = map_each(&r->by_key, &i));)
-        list[n++] = e->value;
-    qsort(list, n, sizeof(struct resource *), by_key);
+    for (size_t i = 0, at = 0; i < count; i++)
+        entries[i] = map_each(&r->by_key, &at);
+    qsort(entries, count, sizeof(const struct map_entry *), by_key);
+    for (size_t i = 0; i < count; i++)
+        list[i] = entries[i]->value;
+    mem_free(entries);
     return list;
 }
 
@@ -162,7 +166,11 @@ void resources_write(const struct resources *r, struct str epoch, uint64_t revis
 {
     struct resource **list = resources_sorted(r);
     struct json_writer w = json_writer(out);
+    size_t bytes = 0;
 
+    for (size_t i = 0; i < r->by_key.count; i++)
+        bytes += list[i]->key_n + list[i]->n + sizeof("\"\": ,");
+    buf_reserve(out, bytes + bytes / 8); /* the rest is mostly much smaller */
     json_object(&w, NULL);
     json_str(&w, "epoch", epoch);
     json_uint(&w, "revision", revision);

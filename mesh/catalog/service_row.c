@@ -164,9 +164,11 @@ struct service *service_row_service(struct str key, struct str value, struct str
                                     struct arena *a)
 {
     struct service *s = ARENA_NEW(a, struct service);
+    const uint64_t digest = str_hash(key) + 3 * str_hash(value);
     uint8_t flags = read_byte(&value);
 
     fill_names(key, domain, a, s);
+    s->digest = digest;
     s->is_external = flags & IS_EXTERNAL;
     s->export_to = flags & IS_EXPORTED ? STR("*") : STR_NONE;
     if (flags & HAS_IP4)

@@ -259,42 +259,55 @@ static struct service_table *apply(struct packing *p)
     return k;
 }
 
+/* A map does not shrink. */
+static void drop_packed(struct resources *r)
+{
+    const struct map_entry *e;
+    struct map rest = {0};
+
+    for (size_t i = 0; (e = map_each(&r->by_key, &i));) {
+        struct resource *one = e->value;
+
+        if (one->is_unpacked)
+            map_put(&rest, e->key, one);
+        else
+            resource_unref(one);
+    }
+    map_done(&r->by_key);
+    r->by_key = rest;
+}
+
 void resources_pack(struct resources *r, struct str domain)
 {
     struct packing p = {.before = r->known, .domain = r->known ? r->known->domain : domain};
     const struct map_entry *e;
-    struct map rest;
+    size_t room = r->deleted.count;
 
+    for (size_t i = 0; (e = map_each(&r->by_key, &i));)
+        room += !((const struct resource *)e->value)->is_unpacked;
     arena_init(&p.arena);
     buf_init(&p.json, LIMIT_RESOURCE_BYTES);
     for (size_t i = 0; i < SERVICE_TABLE_PARTS; i++) {
-        p.changes[i] =
-            ARENA_ARRAY(&p.arena, r->by_key.count + r->deleted.count + 1, struct packed_change);
+        p.changes[i] = ARENA_ARRAY(&p.arena, room + 1, struct packed_change);
         p.sums[i] = r->known ? r->known->sums[i] : (struct resource_sum){0};
     }
     for (size_t i = 0; (e = map_each(&r->deleted, &i));) {
         if (!map_get(&r->by_key, e->key))
             (void)pack_one(&p, e->key, NULL);
     }
-    map_init(&rest); /* a map does not shrink */
     for (size_t i = 0; (e = map_each(&r->by_key, &i));) {
         struct resource *one = e->value;
 
         one->is_unpacked = one->is_unpacked || !pack_one(&p, e->key, one);
-        if (one->is_unpacked)
-            map_put(&rest, e->key, one);
-        else
-            resource_unref(one);
     }
     if (p.counts[SERVICE_TABLE_SERVICES] + p.counts[SERVICE_TABLE_MEMBERS] > 0) {
         struct service_table *k = apply(&p);
 
         service_table_unref(r->known);
         r->known = k;
+        drop_packed(r);
     }
     map_done(&r->deleted);
-    map_done(&r->by_key);
-    r->by_key = rest;
     buf_done(&p.json);
     arena_done(&p.arena);
 }

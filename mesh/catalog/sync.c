@@ -143,7 +143,7 @@ static void read_labels(struct sync_reading *r, const struct node *map, struct l
 {
     size_t i = 0;
 
-    out->items = ARENA_ARRAY(&r->c->arena, map ? map->count : 0, struct label);
+    out->items = ARENA_ARRAY(r->into, map ? map->count : 0, struct label);
     for (const struct node *n = map ? map->first : NULL; n; n = n->next)
         out->items[i++] = (struct label){retain(r, n->key), retain(r, n->text)};
     out->count = i;
@@ -249,6 +249,7 @@ static bool read_service(struct sync_reading *r, struct str key, const struct no
         mem_free(made);
         return false;
     }
+    made->service->digest = hash_short(r->from->hash);
     r->from->read = made; /* freed with the resource */
     add_service(r->c, made->service);
     return true;
@@ -257,7 +258,7 @@ static bool read_service(struct sync_reading *r, struct str key, const struct no
 static struct workload *read_workload(struct sync_reading *r, struct str service,
                                       const struct node *n)
 {
-    struct workload *w = ARENA_NEW(&r->c->arena, struct workload);
+    struct workload *w = ARENA_NEW(r->into, struct workload);
     struct str weight = node_text(n, "weight");
     uint64_t value = 1;
 
@@ -307,10 +308,8 @@ static void *grow_array(void *array, size_t count, size_t *cap, size_t size)
 }
 
 static bool read_workloads(struct sync_reading *r, struct str service, const struct node *list,
-                           struct str withdrawn)
+                           struct str withdrawn, struct read_resource *to)
 {
-    struct catalog *c = r->c;
-
     for (const struct node *w = list ? list->first : NULL; w; w = w->next) {
         struct workload *one = read_workload(r, service, w);
 
@@ -319,20 +318,52 @@ static bool read_workloads(struct sync_reading *r, struct str service, const str
         one->withdrawn = withdrawn;
         if (withdrawn.n && node_text(w, "withdrawn").n)
             one->withdrawn = retain_text(r, w, "withdrawn");
-        c->workloads =
-            grow_array(c->workloads, c->workload_count, &r->workload_cap, sizeof(*c->workloads));
-        c->workloads[c->workload_count++] = one;
+        to->workloads[to->workload_count++] = one;
     }
     return true;
 }
 
+static void add_endpoints(struct sync_reading *r, struct str service,
+                          const struct read_resource *from)
+{
+    struct catalog *c = r->c;
+
+    map_put(&c->subscribed, service, c);
+    for (size_t i = 0; i < from->workload_count; i++) {
+        c->workloads =
+            grow_array(c->workloads, c->workload_count, &r->workload_cap, sizeof(*c->workloads));
+        c->workloads[c->workload_count++] = from->workloads[i];
+    }
+}
+
 static bool read_endpoints(struct sync_reading *r, struct str service, const struct node *n)
 {
-    map_put(&r->c->subscribed, service, r->c);
-    return read_workloads(r, service, node_get(n, STR("workloads")), STR_NONE) &&
-           read_workloads(r, service, node_get(n, STR("named")), STR_NONE) &&
-           read_workloads(r, service, node_get(n, STR("unhealthy")), STR(WITHDRAWN_UNHEALTHY)) &&
-           read_workloads(r, service, node_get(n, STR("withdrawn")), STR(WITHDRAWN_DRAINED));
+    static const struct {
+        struct str name, withdrawn;
+    } lists[] = {
+        {STR_INIT("workloads"), {0}},
+        {STR_INIT("named"), {0}},
+        {STR_INIT("unhealthy"), STR_INIT(WITHDRAWN_UNHEALTHY)},
+        {STR_INIT("withdrawn"), STR_INIT(WITHDRAWN_DRAINED)},
+    };
+    struct read_resource *made = MEM_NEW(struct read_resource);
+    size_t count = 0;
+    bool good = true;
+
+    r->into = &made->arena;
+    for (const struct node *list = n->first; list; list = list->next)
+        count += list->count;
+    made->workloads = ARENA_ARRAY(r->into, count, struct workload *);
+    for (size_t i = 0; i < COUNT(lists) && good; i++)
+        good = read_workloads(r, service, node_get(n, lists[i].name), lists[i].withdrawn, made);
+    if (!good) {
+        arena_done(&made->arena);
+        mem_free(made);
+        return false;
+    }
+    r->from->read = made;
+    add_endpoints(r, service, made);
+    return true;
 }
 
 static bool read_members(struct catalog *c, struct str service, const struct node *n)
@@ -520,6 +551,16 @@ static bool read_as(struct sync_reading *r, struct str kind, struct str name, co
     return !str_eq(kind, STR("members")) || read_members(r->c, name, n);
 }
 
+static void add_decoded(struct sync_reading *r, struct str name, const struct read_resource *read)
+{
+    if (read->service)
+        add_service(r->c, read->service);
+    else if (read->object)
+        catalog_add_object(r->c, read->object);
+    else
+        add_endpoints(r, name, read);
+}
+
 static void read_resource(struct sync_reading *r, struct findings *f)
 {
     struct str key = resource_key(r->from), kind = STR_NONE, name = key;
@@ -530,14 +571,11 @@ static void read_resource(struct sync_reading *r, struct findings *f)
 
     if (listing_is_key(key)) /* listings_read() reads these */
         return;
+    (void)str_cut(&name, '/', &kind); /* "mesh" has none */
     if (r->from->read) {
-        if (r->from->read->service)
-            add_service(r->c, r->from->read->service);
-        else
-            catalog_add_object(r->c, r->from->read->object);
+        add_decoded(r, name, r->from->read);
         return;
     }
-    (void)str_cut(&name, '/', &kind); /* "mesh" has none */
     arena_init(&r->nodes);
     r->into = &r->c->arena;
     r->text = (struct str){r->from->json, r->from->n};
@@ -563,6 +601,7 @@ int catalog_read(const struct resources *r, struct catalog *c, struct findings *
     c->services = ARENA_ARRAY(&c->arena, count + 1, struct service *);
     c->objects = ARENA_ARRAY(&c->arena, count + 1, struct object *);
     c->sources = mem_array(count + 1, sizeof(*c->sources));
+    map_reserve(&c->objects_by_name, count);
     for (size_t i = 0; i < count; i++) {
         reading.from = c->sources[c->source_count++] = resource_ref(list[i]);
         read_resource(&reading, f);

@@ -34,34 +34,6 @@ struct str compile_destination(struct compiler *b, struct arena *a, const struct
     return compile_cluster_name(a, port, d->subset, s ? arena_lower(&b->tmp, s->fqdn) : fqdn);
 }
 
-static void destination_inputs(struct compiler *b, const struct destination *d,
-                               const struct object_meta *from)
-{
-    const struct service *s =
-        compile_service_at(b, model_fqdn(&b->tmp, d->host, from->ns, b->c->domain));
-
-    inputs_text(&b->inputs, s ? s->key : STR_NONE);
-    inputs_number(&b->inputs, implied_port(from, s));
-    inputs_number(&b->inputs, s && compile_is_subscribed(b, s));
-}
-
-void compile_action_inputs(struct compiler *b, const struct object *o, const struct http_rule *rule)
-{
-    const struct destinations to = compile_site_split(b, o, rule);
-
-    for (size_t i = 0; i < to.count; i++) {
-        const struct rule_destination *d = &to.items[i];
-
-        destination_inputs(b, &d->destination, &o->meta);
-        inputs_text(&b->inputs, d->destination.subset);
-        inputs_number(&b->inputs, (uint64_t)d->destination.port.number << 32 | (uint32_t)d->weight);
-    }
-    if (rule->mirror)
-        destination_inputs(b, rule->mirror, &o->meta);
-    for (size_t i = 0; i < rule->mirrors_count; i++)
-        destination_inputs(b, &rule->mirrors[i].destination, &o->meta);
-}
-
 /* ---- header edits ---- */
 
 /* A name that no message can carry was warned about; its edit has no effect. */

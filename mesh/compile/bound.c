@@ -72,14 +72,20 @@ static void any_host(struct compiler *b, struct listener *l, const struct local_
                      const struct service_port *port)
 {
     struct table *t = compile_table_for(b, arena_printf(&b->tmp, "listener %.*s", STR_ARG(want->name)));
-    struct vhost_builder v = compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:%u", STR_ARG(s->fqdn), port->number));
+    struct reuse_mark mark;
+    struct vhost_builder v;
 
+    l->http = part_ref(t->made);
+    compile_service_inputs(b, "any host", s, port, t);
+    if (compile_vhost_keep(b, t, &mark))
+        return;
+    v = compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:%u", STR_ARG(s->fqdn), port->number));
     v.vhost->domains = ARENA_ARRAY(&v.vhost->part.arena, 1, struct str);
     v.vhost->domains[0] = STR("*");
     v.vhost->domain_count = 1;
     compile_service_routes(&v, s, port);
     compile_vhost_end(&v, t);
-    l->http = part_ref(t->made);
+    reuse_end(b->reuse, &mark, &v.vhost->part);
 }
 
 static void to_service(struct compiler *b, struct listener *l, const struct local_listener *want)
@@ -127,14 +133,19 @@ static void add_with_port(void *arg, struct str form)
 
 static void vhost_with_port(struct compiler *b, const struct service *s, const struct service_port *port, struct table *t)
 {
-    struct vhost_builder v = compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:%u only", STR_ARG(s->fqdn), port->number));
-    struct with_port w = {b, v.vhost, port->number};
+    struct reuse_mark mark;
+    struct vhost_builder v;
 
+    t->made->has_ports = true;
+    compile_service_inputs(b, "with port", s, port, t);
+    if (compile_vhost_keep(b, t, &mark))
+        return;
+    v = compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:%u only", STR_ARG(s->fqdn), port->number));
     v.vhost->domains = ARENA_ARRAY(&v.vhost->part.arena, FORMS_MAX, struct str);
-    for_each_hostname(b, s, add_with_port, &w);
+    for_each_hostname(b, s, add_with_port, &(struct with_port){b, v.vhost, port->number});
     compile_service_routes(&v, s, port);
     compile_vhost_end(&v, t);
-    t->made->has_ports = true;
+    reuse_end(b->reuse, &mark, &v.vhost->part);
 }
 
 static bool is_http_port(const struct compiler *b, const struct scope_entry *e, const struct service *s, const struct service_port *port)

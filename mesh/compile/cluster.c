@@ -7,6 +7,7 @@
 #include "mesh/compile/passthrough.h"
 #include "mesh/compile/refused_callers.h"
 
+#include "mesh/base/concat.h"
 #include "mesh/base/limits.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/mesh_config.h"
@@ -16,8 +17,9 @@
 
 struct str compile_cluster_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
 {
-    return arena_printf(a, "outbound|%u|%.*s|%.*s", port, STR_ARG(subset.n ? subset : STR("")),
-                        STR_ARG(fqdn));
+    char text[STR_UINT_MAX];
+
+    return CONCAT(a, STR("outbound|"), str_of_uint(port, text), STR("|"), subset, STR("|"), fqdn);
 }
 
 /* ---- clusters ---- */
@@ -286,9 +288,8 @@ static void warn_header(struct compiler *b, const struct cluster *c)
     }
 }
 
-/* Credentials and answers of nameservers are left out. So are a PROXY header and a BackendTLSPolicy, of which each
- * compile may have to warn. */
-static uint64_t cluster_inputs(struct compiler *b, const struct member *m, const struct service_port *port, struct str name,
+/* Answers of nameservers are left out. So are the clusters of other callers, which snapshot_add_caller renames. */
+static void cluster_inputs(struct compiler *b, const struct member *m, const struct service_port *port, struct str name,
                                const struct blocks *blocks)
 {
     const struct service *s = m->service;
@@ -298,6 +299,7 @@ static uint64_t cluster_inputs(struct compiler *b, const struct member *m, const
     inputs_begin(in, "cluster", name);
     for (size_t i = 0; i < COUNT(texts); i++)
         inputs_text(in, texts[i]);
+    inputs_digest(in, b->labels_digest);
     inputs_number(in, port->target_port);
     inputs_number(in, s->is_named);
     inputs_number(in, s->is_original_dst);
@@ -306,9 +308,10 @@ static uint64_t cluster_inputs(struct compiler *b, const struct member *m, const
         inputs_digest(in, m->policy.documents[i]->digest);
     for (size_t i = 0; i < m->workload_count; i++)
         inputs_digest(in, m->workloads[i]->dns_name.n ? 0 : m->workloads[i]->digest);
-    if (blocks->proxy || blocks->backend_rule || (blocks->tls && blocks->tls->credential_name.n))
+    if (blocks->backend_rule)
+        inputs_digest(in, blocks->backend_rule->digest);
+    if (b->as)
         inputs_unknown(in);
-    return inputs_end(in);
 }
 
 static void fill_cluster(struct compiler *b, struct cluster *c, const struct member *m, const struct service_port *port,
@@ -375,8 +378,8 @@ static void service_cluster(struct compiler *b, const struct member *m,
     const struct backend_choice backend = backend_tls_choose(b, m->backend_rules, s, port);
     struct blocks blocks = {0};
     struct str obstacle;
+    struct reuse_mark mark;
     struct cluster *c;
-    uint64_t inputs;
 
     merge_traffic_policy(m->policy.top, port->number, &blocks);
     merge_traffic_policy(subset ? subset->traffic_policy : NULL, port->number, &blocks);
@@ -384,14 +387,16 @@ static void service_cluster(struct compiler *b, const struct member *m,
     if (blocks.backend_rule)
         blocks.tls = ((const struct destination_rule *)blocks.backend_rule->spec)->traffic_policy->tls;
     obstacle = backend.obstacle.n > 0 ? backend.obstacle : find_hidden_caller(b, m, port, subset, &blocks);
-    inputs = obstacle.n > 0 ? 0 : cluster_inputs(b, m, port, name, &blocks);
-    c = inputs_find(&b->inputs, inputs);
+    cluster_inputs(b, m, port, name, &blocks);
+    if (obstacle.n > 0)
+        inputs_unknown(&b->inputs);
+    c = reuse_find(b->reuse, &b->inputs, &mark);
     if (!c) {
         c = compile_new_cluster(b, name, s->is_original_dst || s->is_named ? CLUSTER_ORIGINAL_DST : CLUSTER_ENDPOINTS);
-        c->part.inputs = inputs;
         fill_cluster(b, c, m, port, subset, &blocks);
         if (obstacle.n > 0)
             close_cluster(b, c, port->number, obstacle);
+        reuse_end(b->reuse, &mark, &c->part);
     }
     snapshot_add_cluster(b->out, c);
 }
@@ -498,7 +503,7 @@ void compile_clusters(struct compiler *b)
     snapshot_add_cluster(b->out, passthrough);
 }
 
-void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struct str name)
+static struct cluster *make_inbound_cluster(struct compiler *b, const struct inbound *in, struct str name)
 {
     const struct local_service *s = in->service;
     struct cluster *c = compile_new_cluster(b, name, CLUSTER_LOCAL);
@@ -520,5 +525,19 @@ void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struc
         compile_name_service(c, arena_lower(&b->tmp, in->offered->fqdn), in->offered->name, s->ns);
     else
         compile_name_service(c, s->fqdn, s->name, s->ns);
+    return c;
+}
+
+void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struct str name)
+{
+    struct reuse_mark mark;
+    struct cluster *c;
+
+    compile_inbound_inputs(b, "inbound cluster", in);
+    c = reuse_find(b->reuse, &b->inputs, &mark);
+    if (!c) {
+        c = make_inbound_cluster(b, in, name);
+        reuse_end(b->reuse, &mark, &c->part);
+    }
     snapshot_add_cluster(b->out, c);
 }

@@ -20,9 +20,12 @@ static void add_selecting(struct compiler *b, struct object *const *list, size_t
     const struct shared_port port = shared_port_of(b, s);
 
     for (size_t i = 0; i < count; i++) {
-        if (shared_port_is_target(&port, list[i]->meta.ns, catalog_policy_target(list[i])))
-            add_address(key, list[i]);
+        if (!shared_port_is_target(&port, list[i]->meta.ns, catalog_policy_target(list[i])))
+            continue;
+        add_address(key, list[i]);
+        inputs_digest(&b->inputs, list[i]->digest);
     }
+    inputs_number(&b->inputs, 0);
 }
 
 /* Are its rules more than those of its documents? */
@@ -32,12 +35,15 @@ static bool is_special(const struct local_service *s)
            container_port_named(&s->labels, s->port) != s->port;
 }
 
-/* Write all that the rules depend on. */
+/* Write all that the rules depend on: into `key` for this compilation, and into the inputs for the
+ * next. */
 static void describe(struct compiler *b, const struct local_service *s, const struct listener *l,
                      struct buf *key)
 {
     buf_printf(key, "%d%d", listener_may_carry(l, false), listener_may_carry(l, true));
+    inputs_begin(&b->inputs, "common rules", buf_str(key));
     add_address(key, is_special(s) ? s : NULL);
+    inputs_digest(&b->inputs, is_special(s) ? b->service_digest : 1);
     add_selecting(b, b->authentications, b->authentication_count, s, key);
     add_selecting(b, b->authorizations, b->authorization_count, s, key);
     if (s->successor)
@@ -47,16 +53,10 @@ static void describe(struct compiler *b, const struct local_service *s, const st
 /* An equal part of the previous snapshot is taken instead, so that listeners compare quickly. */
 static struct listener *settle(struct compiler *b, struct listener *made)
 {
-    struct listener *former;
+    struct listener *former = reuse_find_common(b->reuse, made->name);
 
-    inputs_begin(&b->inputs, "common rules", made->name);
-    made->part.inputs = inputs_end(&b->inputs);
-    former = inputs_find(&b->inputs, made->part.inputs);
-    if (former && members_equal(&snapshot_listener_shape, former, made)) {
-        part_unref(made);
-        return former;
-    }
-    part_unref(former);
+    if (former && members_equal(&snapshot_listener_shape, former, made))
+        return part_instead(&former->part, &made->part);
     for (size_t i = 0; i < made->policy_count; i++)
         policy_set_index(&made->policies[i], &made->part.arena);
     return made;
@@ -65,14 +65,19 @@ static struct listener *settle(struct compiler *b, struct listener *made)
 static struct listener *make(struct compiler *b, const struct local_service *s,
                              const struct listener *l)
 {
-    struct listener *made = compile_new_listener(
+    struct reuse_mark mark;
+    struct listener *made = reuse_find(b->reuse, &b->inputs, &mark);
+
+    if (made)
+        return made;
+    made = compile_new_listener(
         arena_printf(&b->tmp, "%.*s %u %d", STR_ARG(s->key), l->at.port, (int)l->protocol), l->kind,
         l->protocol, &l->at);
-
     compile_tokens(b, s, made);
     if (s->successor && made->token_count == 0)
         compile_tokens(b, s->successor, made);
     compile_authorization(b, s, made);
+    reuse_end(b->reuse, &mark, &made->part);
     return settle(b, made);
 }
 
@@ -90,6 +95,7 @@ struct listener *compile_common_rules(struct compiler *b, const struct local_ser
         map_put(&b->common_rules, buf_str(&key), common);
     }
     buf_done(&key);
+    reuse_read_part(b->reuse, &common->part);
     return common;
 }
 

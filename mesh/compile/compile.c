@@ -54,6 +54,12 @@ int64_t compile_ms_or(int64_t ns, int64_t unset_ms)
     return ns == DURATION_UNSET ? unset_ms : to_ms(ns);
 }
 
+const struct object *compile_find_object(const struct compiler *b, unsigned kind, struct str ns, struct str name)
+{
+    reuse_read(b->reuse, FACT_DOCUMENT + kind, name);
+    return catalog_object(b->c, kind, ns, name);
+}
+
 struct str compile_object_name(struct compiler *b, const struct object *o)
 {
     return arena_printf(b->f->arena, "%s %.*s/%.*s", o->meta.kind->name, STR_ARG(o->meta.ns),
@@ -212,6 +218,13 @@ static void add_virtual_service(struct compiler *b, const struct object *o)
         r->hosts[k] = model_fqdn(&b->tmp, r->spec->hosts[k], o->meta.ns, b->c->domain);
     r->is_for_mesh = is_for_mesh(b, r);
     compile_expand(b, r);
+    r->digest = o->digest;
+    for (size_t i = 0; i < r->http_count && r->digest; i++) {
+        const struct object *from = r->http[i].from;
+
+        if (from != o)
+            r->digest = from->digest ? r->digest * 31 + from->digest : 0;
+    }
 }
 
 /* Client workloads that a rule is for: those of its own namespace that the selector matches. */
@@ -239,6 +252,8 @@ static void find_rules(struct compiler *b)
         } else if (o->meta.kind->id == KIND_GATEWAY) {
             b->gateways[b->gateway_count++] = o;
             b->has_auto_passthrough |= gateway_has_auto_passthrough(o->spec);
+        } else if (o->meta.kind->id == KIND_TELEMETRY || o->meta.kind->id == KIND_PROXY_CONFIG) {
+            object_list_add(&b->observing, &b->tmp, o);
         } else if (o->meta.kind->id == KIND_DESTINATION_RULE && selects_caller(b, o, o->spec)) {
             struct policy_rule *p = &b->policies[b->policy_count++];
 
@@ -284,6 +299,13 @@ static void choose_documents(struct compiler *b, const struct local_service *s)
     for (size_t i = 0; i < own.count + next.count; i++)
         names[i] = i < own.count ? own.names[i] : next.names[i - own.count];
     b->documents = candidates_for(&b->candidates, names, own.count + next.count, &b->tmp);
+    inputs_begin(&b->inputs, "names", STR_NONE);
+    for (size_t i = 0; i < own.count + next.count; i++)
+        inputs_number(&b->inputs, model_service_digest(names[i]));
+    b->service_digest = inputs_end(&b->inputs);
+    for (size_t i = 0; i < b->documents.count; i++)
+        inputs_digest(&b->inputs, b->documents.items[i]->digest);
+    b->documents_digest = inputs_end(&b->inputs);
     b->limits = list_kind(b, KIND_RATE_LIMIT, &b->limit_count);
     b->authorizations = list_kind(b, KIND_AUTHORIZATION_POLICY, &b->authorization_count);
     b->authentications = list_kind(b, KIND_REQUEST_AUTHENTICATION, &b->authentication_count);
@@ -322,6 +344,8 @@ const struct host_rules *compile_rules_for(struct compiler *b, struct str fqdn)
 {
     struct host_rules *usable = NULL, **end = &usable;
 
+    reuse_read(b->reuse, FACT_RULES, fqdn);
+    reuse_read(b->reuse, FACT_RULES, STR("*"));
     for (const struct host_rules *h = best_rules(b, fqdn); h; h = h->next) {
         const struct object *o = h->rules->object;
 
@@ -415,7 +439,6 @@ void compile_begin(struct compiler *b, const struct catalog *c, const struct sel
     find_awaited(b);
     find_caller(b);
     find_trusted_hosts(b);
-    compile_find_services(b);
 }
 
 /* `otherwise`: where the document leaves it to us. */
@@ -453,6 +476,7 @@ void compile_end(struct compiler *b)
     map_done(&b->awaited);
     candidates_done(&b->candidates);
     scope_done(&b->scope);
+    reuse_free(b->reuse);
     inputs_done(&b->inputs);
     arena_done(&b->tmp);
 }
@@ -490,20 +514,6 @@ static void fill_root(struct compiler *b)
         compile_own_labels(b);
 }
 
-static void find_common_inputs(struct compiler *b)
-{
-    const struct object *mesh = catalog_object(b->c, KIND_MESH_CONFIG, b->c->root_namespace, STR(MESH_CONFIG_NAME));
-    const struct str texts[] = {b->c->domain, b->self->host_id, b->self->locality, b->self->network};
-    struct inputs *in = &b->inputs;
-
-    for (size_t i = 0; i < COUNT(texts); i++)
-        inputs_text(in, texts[i]);
-    inputs_labels(in, b->labels);
-    if (mesh)
-        inputs_digest(in, mesh->digest);
-    in->common = inputs_end(in);
-}
-
 /* For callers who speak as the service `as`, what they call alone; NULL: for all others, with what this host serves. Not sealed. */
 static struct snapshot *build(const struct catalog *c, const struct self *self, const struct local_service *as,
                               const struct snapshot *root, const struct snapshot *previous,
@@ -514,11 +524,9 @@ static struct snapshot *build(const struct catalog *c, const struct self *self, 
 
     compile_begin(&b, c, self, as, f);
     b.root = root;
-    if (!as) /* else all is compiled: snapshot_add_caller renames clusters */
-        find_common_inputs(&b);
-    if (previous)
-        inputs_index(&b.inputs, previous);
+    compile_find_services(&b);
     find_rules(&b);
+    compile_begin_reuse(&b, previous);
     b.out = out = snapshot_new();
     fill_root(&b);
     compile_directory(&b);
@@ -540,6 +548,7 @@ static struct snapshot *build(const struct catalog *c, const struct self *self, 
     }
     compile_explicit_listeners(&b);
     compile_egress(&b);
+    compile_outbound_end(&b);
     compile_modules_outbound(&b);
     compile_tables_end(&b);
     compile_end(&b);
@@ -570,13 +579,27 @@ static bool has_callers(const struct self *self, size_t i)
     return s->calls.is_set;
 }
 
+/* Most callers keep their place. */
+static const struct snapshot *former_rules(const struct snapshot *previous, size_t place, struct str service)
+{
+    for (size_t i = 0; previous && i < previous->caller_count; i++) {
+        const struct caller_rules *one = &previous->callers[(place + i) % previous->caller_count];
+
+        if (str_eq(one->service, service))
+            return one->rules;
+    }
+    return NULL;
+}
+
 static void add_caller(struct snapshot *out, const struct catalog *c, const struct self *self,
                        const struct local_service *as, const struct snapshot *previous, struct findings *f)
 {
+    const struct str service = as->key.n ? as->key : STR("people");
     struct findings more;
 
     findings_init(&more, f->arena);
-    snapshot_add_caller(out, previous, as->key.n ? as->key : STR("people"), &as->calls, build(c, self, as, out, NULL, &more));
+    snapshot_add_caller(out, previous, service, &as->calls,
+                        build(c, self, as, out, former_rules(previous, out->caller_count, service), &more));
     for (const struct finding *x = more.first; x; x = x->next) {
         if (!is_told(f, x))
             findings_take(f, x);

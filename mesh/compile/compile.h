@@ -4,8 +4,8 @@
  * Flow:      link.c commits a catalog -> compile -> proxy_apply.
  * Errors:    whatever cannot be built is a finding (a nack). There is then no new snapshot, and the
  *            running one stays.
- * Sharing:   routes and clusters whose inputs are unchanged since `previous` are not compiled again
- *            (inputs.h). Other parts that come out equal are shared with `previous` too.
+ * Sharing:   parts whose inputs are unchanged since `previous` are not compiled again
+ *            (reuse.h). Other parts that come out equal are shared with `previous` too.
  */
 #pragma once
 

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "mesh/base/array.h"
+#include "mesh/base/concat.h"
 #include "mesh/catalog/host_grants.h"
 #include "mesh/catalog/root_trust.h"
 #include "mesh/document/decode.h"
@@ -28,7 +29,7 @@ struct binding {
 /* The VirtualServices that are bound to one Gateway. */
 struct bindings {
     const struct binding *first;
-    struct host_index by_host; /* -> struct bound_host */
+    struct host_index by_host; /* -> struct bound_host; made on first use */
 };
 
 struct bound_host {
@@ -57,6 +58,7 @@ struct gate {
     struct str *refs; /* of the Gateways, as many as servers */
     const struct host_grants *grants; /* of the whole port */
     const struct host_grants *all_grants; /* of all ports */
+    uint64_t grants_digest;               /* of these; 0: unknown */
     struct gateway_policies *policies;
     struct str only_host;             /* of a chain for one host of a server; else empty */
 };
@@ -105,30 +107,33 @@ static void gate_conflict(struct compiler *b, const struct gate_server *g, const
     f->pointer = STR("/spec/servers");
 }
 
-/* `by_address` is an index of `gates`. */
+/* `gates` has room for one more. `by_address` has their indexes. */
 static void gate_add(struct compiler *b, struct gate *gates, size_t *count, struct map *by_address,
                      const struct gate_server *g)
 {
     enum gate_kind kind = kind_of(g);
+    const size_t *place;
     struct gate *gate;
     struct str socket, key;
-    char text[ADDR_TEXT_MAX];
+    char text[STR_UINT_MAX];
     struct addr at;
 
     if (!gate_address(g->server, &at, &socket)) {
         gate_conflict(b, g, "its bind is not an IP address");
         return;
     }
-    key = socket.n ? socket : str_from(addr_format(&at, text));
-    gate = map_get(by_address, key);
+    key = socket.n ? socket
+                   : CONCAT(&b->tmp, str_of_uint(at.port, text), STR(" "), {(const char *)at.ip, at.family == 6 ? 16 : 4});
+    place = map_get(by_address, key);
+    gate = place ? &gates[*place] : NULL;
     if (gate && gate->kind != kind) {
         gate_conflict(b, g, "an older Gateway uses this port with another protocol");
         return;
     }
     if (!gate) {
+        map_put(by_address, key, arena_copy(&b->tmp, count, sizeof(*count)));
         gate = &gates[(*count)++];
         *gate = (struct gate){.at = at, .socket = socket, .kind = kind};
-        map_put(by_address, key, gate);
     }
     gate->servers =
         compile_room(&b->tmp, gate->servers, gate->count, &gate->cap, sizeof(struct gate_server));
@@ -300,14 +305,14 @@ static void index_bindings(struct compiler *b, struct str ns, struct map *bindin
     }
 }
 
-/* Only the Gateways of this host need the index. */
-static void index_bound_hosts(struct compiler *b, struct bindings *all)
+static struct host_index *bound_hosts(struct compiler *b, struct bindings *all)
 {
-    for (const struct binding *one = all ? all->first : NULL; one; one = one->next) {
+    for (const struct binding *one = all->by_host.by_host.lists.count ? NULL : all->first; one; one = one->next) {
         for (size_t k = 0; k < one->rules->spec->hosts_count; k++)
             host_index_add(&all->by_host, one->rules->hosts[k],
                            arena_copy(&b->tmp, &(struct bound_host){one, k}, sizeof(struct bound_host)));
     }
+    return &all->by_host;
 }
 
 /* A VirtualService and a server that it is bound to. */
@@ -380,7 +385,7 @@ static struct pairs meeting_pairs(struct compiler *b, const struct gate *gate)
         for (size_t i = 0; g->bound && i < g->server->hosts_count; i++) {
             m.next = (struct pair){.server = g, .server_host = i};
             m.grant = host_grant_read(g->gateway, g->server->hosts[i]);
-            host_index_each(&g->bound->by_host, arena_lower(&b->tmp, m.grant.host), add_meeting, &m);
+            host_index_each(bound_hosts(b, g->bound), arena_lower(&b->tmp, m.grant.host), add_meeting, &m);
         }
     }
     return sorted_pairs(m.found);
@@ -532,19 +537,26 @@ static struct route_scope scope_of_host(struct compiler *b, const struct gate_ho
 static void gate_vhost(struct compiler *b, struct table *t, const struct gate_host *host,
                        const struct route_scope *p)
 {
-    struct vhost_builder v =
-        compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:%u", STR_ARG(host->domain), p->port));
+    struct inputs *in = &b->inputs;
+    struct reuse_mark mark;
+    struct vhost_builder v;
 
+    inputs_begin(in, "gateway", host->domain);
+    inputs_digest(in, b->service_digest);
+    inputs_number(in, (uint64_t)p->gateway_count << 32 | (uint32_t)p->port << 1 | host->to_https);
+    for (size_t i = 0; i < p->gateway_count; i++)
+        inputs_text(in, p->gateways[i]);
+    for (size_t i = 0; i < host->count; i++)
+        inputs_digest(in, host->rules[i]->digest);
+    if (compile_vhost_keep(b, t, &mark))
+        return;
+    v = compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:%u", STR_ARG(host->domain), p->port));
     v.vhost->domains = ARENA_ARRAY(&v.vhost->part.arena, 1, struct str);
     v.vhost->domains[0] = arena_str(&v.vhost->part.arena, host->domain);
     v.vhost->domain_count = 1;
-    compile_vhost_inputs(&v, "gateway");
-    inputs_number(&b->inputs, host->to_https);
-    for (size_t i = 0; i < host->count; i++)
-        compile_routes_inputs(b, host->rules[i], p);
-    if (!compile_vhost_keep(&v))
-        gate_routes(&v, host, p);
+    gate_routes(&v, host, p);
     compile_vhost_end(&v, t);
+    reuse_end(b->reuse, &mark, &v.vhost->part);
 }
 
 /* httpsRedirect: also of hosts that no VirtualService serves. */
@@ -846,15 +858,22 @@ static bool passes_tls(const struct gate_server *g)
     return g->server->tls->mode == SERVER_TLS_PASSTHROUGH || passes_by_name(g);
 }
 
+static struct str chain_name(struct compiler *b, const struct gate *gate, const struct gate_server *g, struct str only_host)
+{
+    return arena_printf(&b->tmp, "%s.%u.%.*s.%.*s.%.*s%s%.*s", is_https(g) ? "https" : "tls", gate->at.port,
+                        STR_ARG(g->server->port.name), STR_ARG(g->gateway->meta.name), STR_ARG(g->gateway->meta.ns),
+                        only_host.n ? "." : "", STR_ARG(only_host));
+}
+
 /* TLS-ALPN-01: a chain beside the server's own, which may have no certificate yet. */
-static void open_challenge_chain(struct compiler *b, const struct local_service *s, const struct gate *gate, const struct gate_server *g, struct str name)
+static void open_challenge_chain(struct compiler *b, const struct local_service *s, const struct gate *gate, const struct gate_server *g)
 {
     const struct server_tls tls = compile_open_challenges(b, g->server->tls, s->ns);
     struct listener *l;
 
     if (tls.credential_names_count == 0)
         return;
-    l = gate_listener(b, s, arena_printf(&b->tmp, "acme.%.*s", STR_ARG(name)), APP_TCP, gate, g);
+    l = gate_listener(b, s, arena_printf(&b->tmp, "acme.%.*s", STR_ARG(chain_name(b, gate, g, STR_NONE))), APP_TCP, gate, g);
     l->is_chain = l->is_for_acme = true;
     chain_names(l, g->server->hosts, g->server->hosts_count);
     if (compile_tls_end(b, &l->part.arena, &tls, s->ns, false, &l->tls))
@@ -863,16 +882,21 @@ static void open_challenge_chain(struct compiler *b, const struct local_service 
         snapshot_add_listener(b->out, l);
 }
 
-/* One server of a port of TLS, or with `only_host` one of its hosts: connections come to it by server
- * name. Returns false if the server cannot be opened. */
-static bool open_chain(struct compiler *b, const struct local_service *s, const struct gate *gate,
-                       const struct gate_server *g, struct str name, struct str only_host)
+static enum app_protocol protocol_of_chain(const struct gate_server *g)
 {
+    return is_https(g) && !passes_tls(g) ? APP_HTTP : APP_TCP;
+}
+
+/* Returns NULL if the server cannot be opened. */
+static struct listener *make_chain(struct compiler *b, const struct local_service *s, const struct gate *gate,
+                                   const struct gate_server *g, struct str only_host)
+{
+    const struct str name = chain_name(b, gate, g, only_host);
     struct gate one = {.at = gate->at, .socket = gate->socket, .kind = GATE_TLS, .servers = (struct gate_server *)(uintptr_t)g, .count = 1,
                        .grants = gate->grants, .all_grants = gate->all_grants, .only_host = only_host};
     struct route_scope p = place_of(b, s, &one);
-    bool is_http = is_https(g) && !passes_tls(g);
-    struct listener *l = gate_listener(b, s, name, is_http ? APP_HTTP : APP_TCP, gate, g);
+    bool is_http = protocol_of_chain(g) == APP_HTTP;
+    struct listener *l = gate_listener(b, s, name, protocol_of_chain(g), gate, g);
     const char *why = passes_tls(g) ? NULL
                                     : compile_tls_end(b, &l->part.arena, g->server->tls, s->ns, is_http, &l->tls);
 
@@ -881,7 +905,7 @@ static bool open_chain(struct compiler *b, const struct local_service *s, const 
     if (why) {
         gate_conflict(b, g, why);
         part_unref(l);
-        return false;
+        return NULL;
     }
     if (only_host.n)
         chain_names(l, &only_host, 1);
@@ -893,8 +917,46 @@ static bool open_chain(struct compiler *b, const struct local_service *s, const 
         gate_http(b, l, name, &one, &p);
     else
         gate_tcp(b, l, &one, &p, passes_tls(g));
-    snapshot_add_listener(b->out, l);
-    return true;
+    return l;
+}
+
+static void chain_inputs(struct compiler *b, const struct gate *gate, const struct gate_server *g, struct str only_host)
+{
+    const struct listener like = {.kind = LISTENER_GATEWAY, .protocol = protocol_of_chain(g), .at = gate->at, .socket = gate->socket};
+    const struct listener_scope scope = scope_of_chain(b, g);
+    const uint64_t policies = gateway_policies_digest(gate->policies, &scope, &like);
+    struct inputs *in = &b->inputs;
+
+    inputs_begin(in, "chain", only_host);
+    inputs_digest(in, policies);
+    inputs_digest(in, b->service_digest);
+    inputs_digest(in, gate->grants_digest);
+    inputs_digest(in, g->gateway->digest);
+    inputs_number(in, (uint64_t)(g->server - ((const struct gateway *)g->gateway->spec)->servers));
+    inputs_number(in, gate->count > 1);
+    for (const struct binding *one = g->bound ? g->bound->first : NULL; one; one = one->next)
+        inputs_digest(in, one->rules->digest);
+    if (b->modules || passes_by_name(g))
+        inputs_unknown(in);
+}
+
+/* One server of a port of TLS, or with `only_host` one of its hosts: connections come to it by server
+ * name. Returns false if the server cannot be opened. */
+static bool open_chain(struct compiler *b, const struct local_service *s, const struct gate *gate,
+                       const struct gate_server *g, struct str only_host)
+{
+    struct reuse_mark mark;
+    struct listener *l;
+
+    chain_inputs(b, gate, g, only_host);
+    l = reuse_find(b->reuse, &b->inputs, &mark);
+    if (!l) {
+        l = make_chain(b, s, gate, g, only_host);
+        reuse_end(b->reuse, &mark, l ? &l->part : NULL);
+    }
+    if (l)
+        snapshot_add_listener(b->out, l);
+    return l != NULL;
 }
 
 /* Rules for connections take a whole chain. So a server that gives its hosts to different namespaces
@@ -912,21 +974,18 @@ static bool needs_chain_per_host(const struct gate_server *g)
 static void open_server(struct compiler *b, const struct local_service *s, const struct gate *gate,
                         const struct gate_server *g)
 {
-    struct str name = arena_printf(&b->tmp, "%s.%u.%.*s.%.*s.%.*s", is_https(g) ? "https" : "tls", gate->at.port,
-                                   STR_ARG(g->server->port.name), STR_ARG(g->gateway->meta.name),
-                                   STR_ARG(g->gateway->meta.ns));
     struct host_grants own = {0};
     const struct map_entry *e;
     bool is_open = true;
 
-    open_challenge_chain(b, s, gate, g, name);
+    open_challenge_chain(b, s, gate, g);
     if (!needs_chain_per_host(g)) {
-        (void)open_chain(b, s, gate, g, name, STR_NONE);
+        (void)open_chain(b, s, gate, g, STR_NONE);
         return;
     }
     host_grants_add(&own, g->gateway, g->server);
     for (size_t i = 0; is_open && (e = map_each(&own.by_host, &i));)
-        is_open = open_chain(b, s, gate, g, arena_printf(&b->tmp, "%.*s.%.*s", STR_ARG(name), STR_ARG(e->key)), e->key);
+        is_open = open_chain(b, s, gate, g, e->key);
     host_grants_done(&own);
 }
 
@@ -1006,19 +1065,43 @@ static void open_gate(struct compiler *b, const struct local_service *s, struct 
     snapshot_add_listener(b->out, l);
 }
 
+static bool names_namespaces(const struct gate *gates, size_t count)
+{
+    for (const struct gate *gate = gates; gate < gates + count; gate++) {
+        for (const struct gate_server *g = gate->servers; g < gate->servers + gate->count; g++) {
+            for (size_t i = 0; i < g->server->hosts_count; i++) {
+                if (host_grant_read(g->gateway, g->server->hosts[i]).ns.n > 0)
+                    return true;
+            }
+        }
+    }
+    return false;
+}
+
+static uint64_t digest_gateways(struct compiler *b)
+{
+    inputs_begin(&b->inputs, "gateways", STR_NONE);
+    for (size_t i = 0; i < b->gateway_count; i++)
+        inputs_digest(&b->inputs, b->gateways[i]->digest);
+    return inputs_end(&b->inputs);
+}
+
+/* Grants have no effect unless one of them names a namespace. */
 static void open_gates(struct compiler *b, const struct local_service *s, struct gate *gates, size_t count)
 {
     struct gateway_policies *policies = gateway_policies_list(b, s);
+    const bool has_grants = names_namespaces(gates, count);
+    const uint64_t grants_digest = has_grants ? digest_gateways(b) : 1;
     struct host_grants all = {0};
 
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; has_grants && i < count; i++) {
         for (size_t k = 0; k < gates[i].count; k++)
             host_grants_add(&all, gates[i].servers[k].gateway, gates[i].servers[k].server);
     }
     for (size_t i = 0; i < count; i++) {
         struct host_grants grants = {0};
 
-        for (size_t k = 0; k < gates[i].count; k++)
+        for (size_t k = 0; has_grants && k < gates[i].count; k++)
             host_grants_add(&grants, gates[i].servers[k].gateway, gates[i].servers[k].server);
         for (size_t other = 0; other < count && grants.names_namespaces; other++) {
             for (size_t k = 0; other != i && k < gates[other].count; k++)
@@ -1027,6 +1110,7 @@ static void open_gates(struct compiler *b, const struct local_service *s, struct
         }
         gates[i].grants = &grants;
         gates[i].all_grants = &all;
+        gates[i].grants_digest = grants_digest;
         gates[i].policies = policies;
         open_gate(b, s, &gates[i]);
         host_grants_done(&grants);
@@ -1037,15 +1121,12 @@ static void open_gates(struct compiler *b, const struct local_service *s, struct
 
 void compile_gateway(struct compiler *b, const struct local_service *s)
 {
-    struct gate *gates;
-    size_t count = 0, servers = 0;
+    struct gate *gates = NULL;
+    size_t count = 0, cap = 0;
     struct map bindings = {0}, by_address = {0};
     const struct map_entry *e;
 
     index_bindings(b, s->ns, &bindings);
-    for (size_t i = 0; i < b->gateway_count; i++)
-        servers += ((const struct gateway *)b->gateways[i]->spec)->servers_count;
-    gates = ARENA_ARRAY(&b->tmp, servers + 1, struct gate);
     for (size_t i = 0; i < b->gateway_count; i++) {
         const struct object *o = b->gateways[i];
         const struct gateway *g = o->spec;
@@ -1053,10 +1134,10 @@ void compile_gateway(struct compiler *b, const struct local_service *s)
 
         if (!gateway_reaches(o, s->ns) || !labels_match(&s->labels, &g->selector))
             continue;
-        index_bound_hosts(b, map_get(&bindings, ref));
         for (size_t k = 0; k < g->servers_count; k++) {
             struct gate_server one = {o, &g->servers[k], ref, map_get(&bindings, ref)};
 
+            gates = compile_room(&b->tmp, gates, count, &cap, sizeof(*gates));
             gate_add(b, gates, &count, &by_address, &one);
         }
     }

@@ -85,16 +85,19 @@ static void add_rule(struct gateway_policies *all, struct object *o, const struc
         add_use(all, (struct use){o, .is_everywhere = true});
 }
 
-/* Return a copy of the policy that has only this rule, or with NULL none. */
-static struct object *with_rule(struct arena *a, const struct object *o, struct authz_rule *rule)
+/* Return a copy of the policy that has only this rule, or with NULL none. `source` is the digest of
+ * what else the rule is made from. */
+static struct object *with_rule(struct arena *a, const struct object *o, struct authz_rule *rule,
+                                uint64_t source)
 {
+    const uint64_t digest = o->digest && source ? o->digest * 31 + source : 0;
     struct authorization_policy *p = ARENA_NEW(a, struct authorization_policy);
     struct object *copy = ARENA_NEW(a, struct object);
 
     *p = *(const struct authorization_policy *)o->spec;
     p->rules = rule;
     p->rules_count = rule != NULL;
-    *copy = (struct object){.meta = o->meta, .spec = p};
+    *copy = (struct object){.meta = o->meta, .spec = p, .digest = digest};
     return copy;
 }
 
@@ -112,7 +115,7 @@ static void add_policy(struct gateway_policies *all, struct object *o, struct ma
         add_rule(all, o, &p->rules[i]);
     if (p->provider && p->provider->name.n && !authorization_is_dry_run(o) &&
         !map_put(providers, p->provider->name, o))
-        add_use(all, (struct use){with_rule(&all->b->tmp, o, NULL), .is_everywhere = true});
+        add_use(all, (struct use){with_rule(&all->b->tmp, o, NULL, 1), .is_everywhere = true});
 }
 
 /* Return the rule with the hosts of the server instead of its own hosts, ports and server names. A
@@ -146,19 +149,22 @@ static struct authz_rule *rule_for_server(struct arena *a, const struct authz_ru
 
 /* Apply the first rule of a site's restriction to the servers of its Gateway that it misses. */
 static void extend_to_site(struct gateway_policies *all, const struct object *o,
-                           const struct gateway *g)
+                           const struct object *site)
 {
+    const struct gateway *g = site->spec;
     const struct authorization_policy *p = o->spec;
     struct arena *a = &all->b->tmp;
 
     if (p->rules_count == 0 || p->action == AUTHZ_ALLOW)
         return;
     for (const struct gateway_server *s = g->servers; s < g->servers + g->servers_count; s++) {
+        const uint64_t source = site->digest * (2 * (uint64_t)(s - g->servers) + 1);
+
         if (site_server_routes(s, mesh_config_trusts_proxies(all->b->mesh)) &&
             site_missed_host(p, s).n)
-            add_use(all,
-                    (struct use){with_rule(a, o, rule_for_server(a, p->rules, s)), .server = s,
-                                 .port = site_server_has_tls(s) ? 0 : (uint16_t)s->port.number});
+            add_use(all, (struct use){
+                             with_rule(a, o, rule_for_server(a, p->rules, s), source), .server = s,
+                             .port = site_server_has_tls(s) ? 0 : (uint16_t)s->port.number});
     }
 }
 
@@ -207,7 +213,7 @@ struct gateway_policies *gateway_policies_list(struct compiler *b, const struct 
     struct map providers = {0}, sites = {0};
 
     *all = (struct gateway_policies){.b = b, .service = s};
-    for (size_t i = 0; i < b->gateway_count; i++) {
+    for (size_t i = 0; b->authorization_count > 0 && i < b->gateway_count; i++) {
         if (str_eq(b->gateways[i]->meta.ns, s->ns))
             map_put(&sites, b->gateways[i]->meta.name, b->gateways[i]);
     }
@@ -219,7 +225,7 @@ struct gateway_policies *gateway_policies_list(struct compiler *b, const struct 
             continue;
         add_policy(all, o, &providers);
         if (site && (site_is_gateway(site) || labels_get(&o->meta.labels, STR(SITE_LABEL)).n))
-            extend_to_site(all, o, site->spec);
+            extend_to_site(all, o, site);
     }
     map_done(&providers);
     map_done(&sites);
@@ -487,25 +493,64 @@ static void choose_limits(struct gateway_policies *all, const struct listener_sc
     mem_free(places);
 }
 
+/* The documents of the whole gateway, while the compiler sees those of one listener. */
+struct choice {
+    struct object **policies, **limits;
+    size_t policy_count, limit_count;
+    struct listener *common;
+    bool is_split;
+};
+
+static struct choice choose(struct gateway_policies *all, const struct listener_scope *scope,
+                            const struct listener *l)
+{
+    struct compiler *b = all->b;
+    struct choice c = {b->authorizations, b->limits, b->authorization_count,
+                       b->limit_count,    NULL,      false};
+
+    c.common = common_of(all, l);
+    c.is_split = choose_policies(all, scope->server, l);
+    if (scope->server && c.limit_count > 0)
+        choose_limits(all, scope);
+    return c;
+}
+
+static void end_choice(struct compiler *b, const struct choice *c)
+{
+    b->authorizations = c->policies;
+    b->authorization_count = c->policy_count;
+    b->limits = c->limits;
+    b->limit_count = c->limit_count;
+}
+
+uint64_t gateway_policies_digest(struct gateway_policies *all, const struct listener_scope *scope,
+                                 const struct listener *l)
+{
+    const struct choice c = choose(all, scope, l);
+    struct compiler *b = all->b;
+    struct inputs *in = &b->inputs;
+
+    inputs_begin(in, "policies", STR_NONE);
+    inputs_digest(in, reuse_digest(&c.common->part));
+    for (size_t i = 0; i < b->authorization_count; i++)
+        inputs_digest(in, b->authorizations[i]->digest);
+    for (size_t i = 0; i < b->limit_count; i++)
+        inputs_digest(in, b->limits[i]->digest);
+    end_choice(b, &c);
+    return inputs_end(in);
+}
+
 void gateway_policies_compile(struct gateway_policies *all, const struct listener_scope *scope,
                               struct listener *l)
 {
+    const struct choice c = choose(all, scope, l);
     struct compiler *b = all->b;
-    struct object **const policies = b->authorizations, **const limits = b->limits;
-    const size_t policy_count = b->authorization_count, limit_count = b->limit_count;
-    bool is_split;
 
-    compile_take_common_rules(l, common_of(all, l));
-    is_split = choose_policies(all, scope->server, l);
-    if (scope->server && limit_count > 0)
-        choose_limits(all, scope);
+    compile_take_common_rules(l, c.common);
     compile_limits(b, all->service, l);
     compile_authorizers(b, all->service, l);
     l->policy_count = 0;
     compile_authorization(b, all->service, l);
-    add_common_sets(l, is_split);
-    b->authorizations = policies;
-    b->authorization_count = policy_count;
-    b->limits = limits;
-    b->limit_count = limit_count;
+    add_common_sets(l, c.is_split);
+    end_choice(b, &c);
 }

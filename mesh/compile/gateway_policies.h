@@ -23,6 +23,10 @@ struct listener_scope {
 
 struct gateway_policies *gateway_policies_list(struct compiler *b, const struct local_service *s);
 void gateway_policies_done(struct gateway_policies *all);
+/* Return a digest of what the next function would give to a listener with the kind, address and
+ * protocol of `l`, or 0. It uses the compiler's inputs. */
+uint64_t gateway_policies_digest(struct gateway_policies *all, const struct listener_scope *scope,
+                                 const struct listener *l);
 /* Give the listener its rate limits, authorizers, JWT rules and policies. The listeners of one port
  * should follow each other. */
 void gateway_policies_compile(struct gateway_policies *all, const struct listener_scope *scope,

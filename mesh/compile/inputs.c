@@ -1,18 +1,15 @@
 #include "mesh/compile/inputs.h"
 
 #include "mesh/schema/model.h"
-#include "mesh/snapshot/snapshot.h"
 
 void inputs_init(struct inputs *in)
 {
     *in = (struct inputs){0};
-    map_init(&in->parts);
     buf_init(&in->text, SIZE_MAX / 2);
 }
 
 void inputs_done(struct inputs *in)
 {
-    map_done(&in->parts);
     buf_done(&in->text);
 }
 
@@ -20,43 +17,6 @@ static struct str bytes_of(const uint64_t *number)
 {
     return (struct str){(const char *)number, sizeof(*number)};
 }
-
-/* ---- the previous snapshot ---- */
-
-static void index_part(struct inputs *in, struct part *p)
-{
-    if (p->inputs)
-        map_put(&in->parts, bytes_of(&p->inputs), p);
-}
-
-void inputs_index(struct inputs *in, const struct snapshot *previous)
-{
-    struct map tables; /* many listeners share a table */
-
-    map_init(&tables);
-    for (size_t i = 0; i < previous->listener_count; i++) {
-        struct route_table *t = previous->listeners[i]->http;
-
-        if (previous->listeners[i]->common)
-            index_part(in, &previous->listeners[i]->common->part);
-        if (!t || map_put(&tables, t->name, t))
-            continue;
-        for (size_t k = 0; k < t->vhost_count; k++)
-            index_part(in, &t->vhosts[k]->part);
-    }
-    map_done(&tables);
-    for (size_t i = 0; i < previous->cluster_count; i++)
-        index_part(in, &previous->clusters[i]->part);
-}
-
-void *inputs_find(const struct inputs *in, uint64_t digest)
-{
-    struct part *p = map_get(&in->parts, bytes_of(&digest));
-
-    return p ? part_ref(p) : NULL;
-}
-
-/* ---- the current part ---- */
 
 void inputs_begin(struct inputs *in, const char *kind, struct str name)
 {

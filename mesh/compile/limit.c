@@ -58,6 +58,7 @@ static struct share share_of(const struct compiler *b, const struct rate_limit *
 {
     double own = 0, others = 0, before = 0;
 
+    reuse_forbid(b->reuse);
     for (size_t i = 0; i < b->self->service_count; i++) {
         const struct local_service *x = &b->self->services[i];
 

@@ -4,6 +4,9 @@
 #include "mesh/compile/parts.h"
 #include "mesh/compile/shared_port.h"
 
+#include <string.h>
+
+#include "mesh/base/concat.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/common.h"
 #include "mesh/schema/container_port.h"
@@ -84,38 +87,142 @@ static void take_service(struct compiler *b, struct listener *l, const struct se
         compile_service_tcp(b, l, s, port);
 }
 
-/* `number` is what clients address: the port, or 80 as its alias. `bits`: of a block, or 0. */
+struct address_key {
+    uint8_t bytes[20];
+};
+
+static struct str key_of(const struct addr *at, unsigned bits, struct address_key *k)
+{
+    *k = (struct address_key){{at->family, (uint8_t)bits, (uint8_t)(at->port >> 8), (uint8_t)at->port}};
+    memcpy(k->bytes + 4, at->ip, at->family == 6 ? 16 : 4);
+    return (struct str){(const char *)k->bytes, sizeof(k->bytes)};
+}
+
+struct listener *compile_outbound_at(const struct compiler *b, const struct addr *at, unsigned bits)
+{
+    return map_get(&b->outbound, key_of(at, bits, &(struct address_key){0}));
+}
+
+void compile_add_outbound(struct compiler *b, struct listener *l)
+{
+    map_put(&b->outbound, key_of(&l->at, l->block_bits, &(struct address_key){0}), l);
+    snapshot_add_listener(b->out, l);
+}
+
+/* One address of a service. Its port is what clients address: that of the service, or 80 as its alias. */
+struct outbound_place {
+    const struct service *service;
+    struct service_port port;
+    struct addr at;
+    unsigned bits;       /* of a block, or 0 */
+    struct table *table; /* NULL for TCP */
+};
+
+struct kept_listener {
+    struct outbound_place place;
+    size_t index; /* in the snapshot */
+    struct kept_listener *next;
+};
+
+static struct listener *make_outbound(struct compiler *b, const struct outbound_place *p, const struct reuse_mark *mark)
+{
+    const struct service *s = p->service;
+    char text[ADDR_TEXT_MAX];
+    const struct str name = p->bits ? arena_printf(&b->tmp, "%s/%u_%u", addr_format_ip(&p->at, text), p->bits, p->at.port)
+                                    : arena_printf(&b->tmp, "%s_%u", addr_format_ip(&p->at, text), p->at.port);
+    struct listener *l = compile_new_listener(name, LISTENER_OUTBOUND, app_protocol_of(p->port.protocol), &p->at);
+
+    reuse_read(b->reuse, FACT_SERVICE, arena_lower(&b->tmp, s->fqdn));
+    l->block_bits = p->bits;
+    compile_version(l, p->port.protocol);
+    l->service = arena_str(&l->part.arena, s->key);
+    l->identity = arena_str(&l->part.arena, b->identity);
+    compile_listener_who(l, &b->who);
+    if (p->table) {
+        l->http = part_ref(p->table->made);
+        route_unknown_hosts(b, s, l, p->table);
+    }
+    take_service(b, l, s, &p->port);
+    reuse_end(b->reuse, mark, &l->part);
+    return l;
+}
+
+/* Modules add to all listeners later, and other services to those of many addresses. */
+static struct listener *keep_outbound(struct compiler *b, const struct outbound_place *p, struct reuse_mark *mark)
+{
+    struct inputs *in = &b->inputs;
+    struct listener *l;
+
+    inputs_begin(in, "outbound", p->service->key);
+    inputs_text(in, key_of(&p->at, p->bits, &(struct address_key){0}));
+    inputs_number(in, p->port.number);
+    inputs_text(in, p->port.protocol);
+    inputs_digest(in, b->who_digest);
+    if (b->modules || p->bits || addr_is_any(&p->at))
+        inputs_unknown(in);
+    l = reuse_find(b->reuse, in, mark);
+    if (l && p->table) {
+        const struct kept_listener kept = {*p, b->out->listener_count, b->kept};
+
+        b->kept = arena_copy(&b->tmp, &kept, sizeof(kept));
+        p->table->former = l->http;
+    }
+    return l;
+}
+
 static void outbound_listener(struct compiler *b, const struct service *s,
                               const struct service_port *port, struct addr at, unsigned bits, uint16_t number,
                               struct table *t)
 {
-    char text[ADDR_TEXT_MAX];
-    struct listener *l, *first;
-    struct str name;
+    const struct outbound_place place = {s, *port, addr_with_port(at, number), bits, t};
+    struct listener *l = compile_outbound_at(b, &place.at, bits);
+    struct reuse_mark mark;
 
-    at.port = number;
-    name = bits ? arena_printf(&b->tmp, "%s/%u_%u", addr_format_ip(&at, text), bits, number)
-                : arena_printf(&b->tmp, "%s_%u", addr_format_ip(&at, text), number);
-    first = map_get(&b->outbound, name);
-    if (first) { /* two services at one address: the first has it, unless names tell */
-        if (first->protocol == APP_TCP && first->reads_sni && !first->is_pending && compile_shares_by_name(first, port))
-            take_service(b, first, s, port);
+    if (l) { /* two services at one address: the first has it, unless names tell */
+        if (l->protocol == APP_TCP && l->reads_sni && !l->is_pending && compile_shares_by_name(l, port))
+            take_service(b, l, s, port);
         return;
     }
-    l = compile_new_listener(name, LISTENER_OUTBOUND, app_protocol_of(port->protocol), &at);
-    map_put(&b->listeners, name, b);
-    map_put(&b->outbound, name, l);
-    l->block_bits = bits;
-    compile_version(l, port->protocol);
-    l->service = arena_str(&l->part.arena, s->key);
-    l->identity = arena_str(&l->part.arena, b->identity);
-    compile_listener_who(l, &b->who);
-    if (t) {
-        l->http = part_ref(t->made);
-        route_unknown_hosts(b, s, l, t);
+    l = keep_outbound(b, &place, &mark);
+    compile_add_outbound(b, l ? l : make_outbound(b, &place, &mark));
+}
+
+static bool is_unchanged(const struct table *t)
+{
+    const struct route_table *former = t->former;
+
+    return former && former->vhost_count == t->count && former->port == t->made->port &&
+           former->has_ports == t->made->has_ports &&
+           (t->count == 0 || memcmp(former->vhosts, t->vhosts, t->count * sizeof(struct vhost *)) == 0);
+}
+
+/* All listeners of a table must have the same version of it. */
+void compile_outbound_end(struct compiler *b)
+{
+    struct listener **all = b->out->listeners;
+    const struct map_entry *e;
+    struct reuse_mark mark;
+
+    for (size_t i = 0; (e = map_each(&b->tables, &i));)
+        ((struct table *)e->value)->is_unchanged = is_unchanged(e->value);
+    for (size_t i = 0; b->kept && i < b->out->listener_count; i++) {
+        struct listener *l = all[i];
+        const struct table *t = l->http && !l->part.is_sealed ? map_get(&b->tables, l->http->name) : NULL;
+
+        if (t && t->is_unchanged) {
+            part_unref(l->http);
+            l->http = part_ref(t->former);
+        }
     }
-    take_service(b, l, s, port);
-    snapshot_add_listener(b->out, l);
+    for (const struct kept_listener *k = b->kept; k; k = k->next) {
+        struct listener *kept = all[k->index];
+
+        if (k->place.table->is_unchanged)
+            continue;
+        reuse_begin_again(b->reuse, &kept->part, &mark);
+        all[k->index] = make_outbound(b, &k->place, &mark);
+        part_unref(kept);
+    }
 }
 
 /* The port as callers see it: an entry of their Sidecar may say what is spoken there. */
@@ -137,12 +244,13 @@ static void outbound_port(struct compiler *b, const struct service *s, const str
     const struct service_port *port = &seen;
     struct table *t = NULL;
     struct addr *addresses, any = {.family = 4};
+    char text[STR_UINT_MAX];
     size_t n = compile_service_addresses(b, s, &addresses);
 
     if (!scope_sees_port(&b->scope, s, of->number))
         return;
     if (app_protocol_of(port->protocol) != APP_TCP) {
-        t = compile_table_for(b, arena_printf(&b->tmp, "%u", number));
+        t = compile_table_for(b, str_of_uint(number, text));
         t->made->port = number;
         compile_service_vhost(b, s, port, t, number);
     }
@@ -186,6 +294,7 @@ static void outbound_alias(struct compiler *b, const struct service *s)
 
 void compile_outbound(struct compiler *b)
 {
+    map_reserve(&b->outbound, 2 * b->c->subscribed.count);
     for (size_t i = 0; i < b->seen_count; i++) {
         if (compile_is_unused(b, b->services[i]))
             compile_unused_by_name(b, b->services[i]);
@@ -263,24 +372,37 @@ static struct str inbound_protocol(const struct inbound *in)
     return common_protocol_at(common_protocol_at(in->protocol, in->port), in->offered_port ? in->offered_port : in->service->service_port);
 }
 
-const char *compile_inbound_port(struct compiler *b, const struct inbound *in)
+/* A Sidecar's settings are known only by their addresses. */
+void compile_inbound_inputs(struct compiler *b, const char *kind, const struct inbound *in)
+{
+    struct inputs *all = &b->inputs;
+
+    inputs_begin(all, kind, in->protocol);
+    inputs_digest(all, b->documents_digest);
+    inputs_number(all, (uint64_t)in->offered_port << 16 | in->port);
+    inputs_text(all, key_of(&in->listen, 0, &(struct address_key){0}));
+    inputs_text(all, key_of(&in->app, 0, &(struct address_key){0}));
+    inputs_text(all, key_of(model_local_address(b->self), 0, &(struct address_key){0}));
+    inputs_text(all, in->app_socket);
+    inputs_digest(all, in->offered ? in->offered->digest : 1);
+    if (in->tls || in->pool || b->modules)
+        inputs_unknown(all);
+}
+
+/* Returns NULL, or the reason why there is no listener. */
+static const char *make_inbound(struct compiler *b, const struct inbound *in, struct str name, struct listener **out)
 {
     struct str protocol = inbound_protocol(in);
-    struct str name = arena_printf(&b->tmp, "inbound|%u||", in->port);
     struct addr at = in->listen.family ? in->listen : (struct addr){.port = in->port};
-    struct listener *l;
+    struct listener *l = compile_new_listener(name, LISTENER_INBOUND, app_protocol_of(protocol), &at);
     const char *why;
 
-    if (map_get(&b->listeners, name))
-        return "another service of this host has the port already";
-    l = compile_new_listener(name, LISTENER_INBOUND, app_protocol_of(protocol), &at);
     compile_trusted_proxies(b->mesh, l);
     why = in->tls ? compile_tls_end(b, &l->part.arena, in->tls, in->service->ns, l->protocol == APP_HTTP, &l->tls) : NULL;
     if (why) {
         part_unref(l);
         return why;
     }
-    map_put(&b->listeners, name, b);
     l->is_bound = in->listen.family != 0;
     compile_version(l, protocol);
     l->cluster = arena_str(&l->part.arena, name);
@@ -298,6 +420,29 @@ const char *compile_inbound_port(struct compiler *b, const struct inbound *in)
         compile_add_plain_tcp_route(&t, STR("default"), name);
         compile_tcp_end(&t);
     }
+    *out = l;
+    return NULL;
+}
+
+const char *compile_inbound_port(struct compiler *b, const struct inbound *in)
+{
+    char text[STR_UINT_MAX];
+    const struct str name = CONCAT(&b->tmp, STR("inbound|"), str_of_uint(in->port, text), STR("||"));
+    struct reuse_mark mark;
+    struct listener *l;
+
+    if (map_get(&b->listeners, name))
+        return "another service of this host has the port already";
+    compile_inbound_inputs(b, "inbound listener", in);
+    l = reuse_find(b->reuse, &b->inputs, &mark);
+    if (!l) {
+        const char *why = make_inbound(b, in, name, &l);
+
+        reuse_end(b->reuse, &mark, why ? NULL : &l->part);
+        if (why)
+            return why;
+    }
+    map_put(&b->listeners, name, b);
     snapshot_add_listener(b->out, l);
     compile_inbound_cluster(b, in, name);
     return NULL;

@@ -22,6 +22,7 @@ struct callers {
     size_t next;     /* of the services */
     struct map seen; /* names or services of earlier callers; empty if there is only one */
     bool has_more;
+    bool needs_only_unpacked; /* as in struct compiler */
 };
 
 static bool differs_from_first(const struct callers *l, const struct local_service *s)
@@ -33,13 +34,22 @@ static bool differs_from_first(const struct callers *l, const struct local_servi
                                              &s->labels) != l->first_sidecar);
 }
 
-static void callers_begin(struct callers *l, const struct catalog *c, const struct self *self)
+static void begin_caller(struct callers *l, const struct catalog *c, const struct self *self,
+                         const struct local_service *as)
 {
-    *l = (struct callers){0};
+    compile_begin(&l->b, c, self, as, &l->ignored);
+    l->b.needs_only_unpacked = l->needs_only_unpacked;
+    compile_find_services(&l->b);
+}
+
+static void callers_begin(struct callers *l, const struct catalog *c, const struct self *self,
+                          bool needs_only_unpacked)
+{
+    *l = (struct callers){.needs_only_unpacked = needs_only_unpacked};
     arena_init(&l->arena);
     findings_init(&l->ignored, &l->arena);
     map_init(&l->seen);
-    compile_begin(&l->b, c, self, NULL, &l->ignored);
+    begin_caller(l, c, self, NULL);
     l->first_ns = arena_str(&l->arena, l->b.ns);
     l->first_sidecar = l->b.scope.object;
     for (size_t i = 0; i < self->service_count; i++)
@@ -58,7 +68,7 @@ static bool callers_next(struct callers *l)
 
         if (!differs_from_first(l, s))
             continue;
-        compile_begin(&l->b, c, self, s, &l->ignored);
+        begin_caller(l, c, self, s);
         return true;
     }
     map_done(&l->seen);
@@ -110,7 +120,7 @@ static void emit_names(const struct catalog *c, const struct self *self, bool ha
     struct naming n = {.arg = arg};
     struct compiler *b = &n.callers.b;
 
-    callers_begin(&n.callers, c, self);
+    callers_begin(&n.callers, c, self, true); /* packed services are in the directory */
     do {
         if (!has_directory || n.callers.has_more)
             compile_unpack_services(b);
@@ -144,7 +154,7 @@ struct str compile_entry_for(const struct catalog *c, const struct self *self, s
     struct callers l;
     size_t best = 0;
 
-    callers_begin(&l, c, self);
+    callers_begin(&l, c, self, false);
     do {
         for (size_t i = 0; i < l.b.seen_count; i++) {
             const struct service *s = l.b.services[i];
@@ -199,7 +209,8 @@ void compile_addresses(const struct catalog *c, const struct self *self, compile
     struct callers l;
     bool has_members;
 
-    callers_begin(&l, c, self);
+    /* Packed services have only virtual addresses, but may have had others. */
+    callers_begin(&l, c, self, !self->former_addresses || self->former_addresses->count == 0);
     has_members = !l.b.mesh || l.b.mesh->auto_mtls;
     do {
         for (size_t i = 0; i < l.b.seen_count; i++) {

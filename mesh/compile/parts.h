@@ -14,7 +14,7 @@
 #include "mesh/catalog/candidates.h"
 #include "mesh/catalog/scope.h"
 #include "mesh/compile/host_index.h"
-#include "mesh/compile/inputs.h"
+#include "mesh/compile/reuse.h"
 #include "mesh/format/findings.h"
 #include "mesh/kinds/object.h"
 #include "mesh/schema/model.h"
@@ -60,6 +60,7 @@ struct rules {
     size_t http_count, http_cap;
     int group;        /* of visibility: 0 own namespace only, 1 exported to it by name, 2 public */
     bool is_for_mesh; /* callers of this host follow it */
+    uint64_t digest;  /* of the document and its delegates, or 0 */
 };
 
 /* The VirtualServices that callers in the mesh may follow for one host, by precedence. */
@@ -89,10 +90,14 @@ struct policy_rule {
 /* A route table that is being filled. */
 struct table {
     struct route_table *made;
-    struct map taken; /* domain -> non-NULL */
+    uint64_t scope; /* in which its domains are claimed (reuse.h) */
     struct vhost **vhosts;
     size_t count, cap;
+    struct route_table *former; /* that its kept listeners have; NULL if there are none */
+    bool is_unchanged;          /* once it is complete: `former` has the same virtual hosts */
 };
+
+struct kept_listener; /* listener.c */
 
 struct candidate; /* extension.c */
 
@@ -103,6 +108,7 @@ struct compiler {
     struct snapshot *out;
     const struct snapshot *root; /* that `out` is for one caller of; NULL: `out` is the root */
     struct inputs inputs;
+    struct reuse *reuse;            /* NULL if no snapshot is made */
     struct arena tmp;               /* everything that is not part of the result */
     const struct mesh_config *mesh; /* NULL: there is none */
     /* the caller */
@@ -111,7 +117,8 @@ struct compiler {
     struct str ns, identity;
     const struct labels *labels;
     struct workload_labels who;
-    struct scope scope; /* of the caller */
+    uint64_t who_digest, labels_digest; /* the first is also of `identity` */
+    struct scope scope;                 /* of the caller */
     /* The services that exist here, one per host name, own namespace first. Those that callers see
      * come before those that only rules, gateways or the host itself need. */
     struct service **services;
@@ -124,6 +131,7 @@ struct compiler {
     const struct service_table *packed;
     struct map
         unpacked; /* set of the first labels of packed services that are also in `services` */
+    bool needs_only_unpacked;     /* the called services need not be unpacked */
     struct host_index seen_hosts; /* of all that callers see; made on first use */
     bool has_seen_hosts;
     /* rules, best first */
@@ -139,11 +147,14 @@ struct compiler {
     struct map policies_by_host; /* -> the best struct policy_rule * of that host, wildcards too */
     struct object **gateways;    /* oldest first */
     size_t gateway_count;
-    bool has_auto_passthrough; /* one of them has such a server */
+    bool has_auto_passthrough;    /* one of them has such a server */
+    struct object_list observing; /* Telemetry and ProxyConfig documents */
     struct candidate_index candidates;
     /* Those for the service whose ports are compiled; the next lists have only its policies. */
     struct object_list documents;
-    struct object **limits; /* RateLimits, oldest first */
+    uint64_t service_digest;   /* of that service, and of the other names of its port */
+    uint64_t documents_digest; /* or 0 */
+    struct object **limits;    /* RateLimits, oldest first */
     size_t limit_count;
     struct module_run *modules;     /* those that have something to compile */
     struct object **authorizations; /* AuthorizationPolicies, oldest first */
@@ -155,21 +166,25 @@ struct compiler {
     size_t spare_route_cap;
     struct map tables;    /* name -> struct table * */
     struct map listeners; /* names in use -> non-NULL */
-    /* name -> struct listener *, for the listeners at the addresses of services */
+    /* address -> struct listener *, for the listeners at the addresses of services */
     struct map outbound;
-    struct map any_address; /* port -> the entries without an address that have it */
+    struct kept_listener *kept; /* those of them whose route table may change */
+    struct map any_address;     /* port -> the entries without an address that have it */
     /* set of the services whose endpoints all await a DNS response */
     struct map awaited;
 };
 
 /* ---- compile.c: small helpers, the caller and rules ---- */
 
-/* Set up the caller and the services that it sees; see compiler.as. */
+/* Set up the caller; see compiler.as. compile_find_services() follows. */
 void compile_begin(struct compiler *b, const struct catalog *c, const struct self *self,
                    const struct local_service *as, struct findings *f);
 void compile_end(struct compiler *b);
 
 struct str compile_join(struct arena *a, struct str ns, struct str name);
+/* Find a document, as a fact that the current part depends on. */
+const struct object *compile_find_object(const struct compiler *b, unsigned kind, struct str ns,
+                                         struct str name);
 struct str compile_object_name(struct compiler *b, const struct object *o);
 void *compile_room(struct arena *a, void *array, size_t count, size_t *cap, size_t size);
 
@@ -198,6 +213,11 @@ typedef void compile_form_fn(void *arg, struct str form);
 
 void for_each_hostname(struct compiler *b, const struct service *s, compile_form_fn *fn, void *arg);
 size_t compile_service_addresses(struct compiler *b, const struct service *s, struct addr **out);
+
+/* ---- facts.c: what all parts may depend on (reuse.h) ---- */
+
+/* Call it once the services and rules are found. `previous` may be NULL. */
+void compile_begin_reuse(struct compiler *b, const struct snapshot *previous);
 
 /* ---- services.c: which services exist for the caller ---- */
 
@@ -239,7 +259,6 @@ struct vhost_builder {
     struct vhost *vhost;
     struct route *routes; /* in b->tmp */
     size_t count, cap;
-    bool is_kept; /* `vhost` is the previous snapshot's, and complete */
 };
 
 /* The destinations of a rule. */
@@ -272,9 +291,6 @@ void compile_add_routes(struct vhost_builder *v, const struct rules *rules,
 /* The first of the list that has an HTTP rule for this place, or NULL. */
 const struct rules *compile_http_rules_at(struct compiler *b, const struct host_rules *list,
                                           const struct route_scope *p);
-/* Add the inputs of compile_add_routes(). */
-void compile_routes_inputs(struct compiler *b, const struct rules *rules,
-                           const struct route_scope *p);
 /* A request to the host's own application is retried only if it was never sent. */
 void compile_inbound_retry(struct retry_policy *out);
 void compile_add_default_route(struct vhost_builder *v, const struct service *s, uint16_t port);
@@ -310,9 +326,6 @@ void compile_targets(struct compiler *b, struct arena *a, const struct rule_dest
 /* Fill all of `r` except its name, match, timeout and retries. */
 void compile_action(struct vhost_builder *v, const struct object *o, const struct http_rule *rule,
                     uint16_t port, struct route *r);
-/* Add the services that compile_action() reads to the inputs. */
-void compile_action_inputs(struct compiler *b, const struct object *o,
-                           const struct http_rule *rule);
 
 /* ---- site_split.c ---- */
 
@@ -330,11 +343,13 @@ struct destinations compile_site_split(struct compiler *b, const struct object *
 struct table *compile_table_for(struct compiler *b, struct str name);
 void compile_tables_end(struct compiler *b);
 struct vhost_builder compile_vhost_begin(struct compiler *b, struct str name);
-/* Begin the inputs of a virtual host, once it has its domains. */
-void compile_vhost_inputs(struct vhost_builder *v, const char *kind);
-/* End the inputs. Returns true if they are unchanged, so that the routes need not be compiled. */
-bool compile_vhost_keep(struct vhost_builder *v);
+/* Add the previous virtual host with the present inputs to the table. If this returns false, the
+ * caller compiles it, and calls reuse_end(). */
+bool compile_vhost_keep(struct compiler *b, struct table *t, struct reuse_mark *mark);
 void compile_vhost_end(struct vhost_builder *v, struct table *t);
+/* Begin the inputs of a virtual host that compile_service_routes() fills. */
+void compile_service_inputs(struct compiler *b, const char *kind, const struct service *s,
+                            const struct service_port *port, const struct table *t);
 void compile_service_routes(struct vhost_builder *v, const struct service *s,
                             const struct service_port *port);
 void compile_service_vhost(struct compiler *b, const struct service *s,
@@ -429,7 +444,15 @@ struct server_tls compile_open_challenges(struct compiler *b, const struct serve
 struct listener *compile_new_listener(struct str name, enum listener_kind kind,
                                       enum app_protocol protocol, const struct addr *at);
 void compile_listener_who(struct listener *l, const struct workload_labels *who);
+/* Find the outbound listener at this address and port, or NULL. `bits`: of a block, or 0. */
+struct listener *compile_outbound_at(const struct compiler *b, const struct addr *at,
+                                     unsigned bits);
+void compile_add_outbound(struct compiler *b, struct listener *l);
 void compile_outbound(struct compiler *b);
+/* Once all tables are complete, give their new contents to the listeners that were kept. */
+void compile_outbound_end(struct compiler *b);
+/* Begin the inputs of the listener or cluster of the port. */
+void compile_inbound_inputs(struct compiler *b, const char *kind, const struct inbound *in);
 /* Returns NULL, or the reason why the port cannot be served. */
 const char *compile_inbound_port(struct compiler *b, const struct inbound *in);
 

@@ -46,7 +46,7 @@ bool compile_password(struct compiler *b, struct arena *a, struct authorizer *to
 
     if (!str_starts(to->name, STR(PREFIX)) || !str_cut(&name, '/', &ns))
         return false;
-    o = catalog_object(b->c, KIND_CREDENTIAL, ns, name);
+    o = compile_find_object(b, KIND_CREDENTIAL, ns, name);
     to->protocol = AUTHORIZER_PASSWORD;
     to->realm = name;
     if (o && ((const struct credential *)o->spec)->users_count > 0)

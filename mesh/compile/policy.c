@@ -116,7 +116,7 @@ static void merge_policies(struct compiler *b, struct str host, const struct she
 /* The host whose rules count where the service has none for its own name (borrowed_rules.h). */
 static struct str lender_of(struct compiler *b, const struct service *s, struct str fqdn)
 {
-    const struct str name = borrowed_rules_lender(catalog_object(b->c, KIND_SERVICE, s->ns, s->name));
+    const struct str name = borrowed_rules_lender(compile_find_object(b, KIND_SERVICE, s->ns, s->name));
 
     return name.n && !s->since_s ? model_fqdn(&b->tmp, name, s->ns, b->c->domain) : fqdn;
 }
@@ -134,6 +134,9 @@ static void find_policy(struct compiler *b, const struct service *s, struct str 
     bool skips_caller = !str_eq(caller, s->ns) &&
                         (compile_is_trusted_host(b, fqdn, caller) || compile_is_trusted_host(b, lender, caller));
 
+    reuse_read(b->reuse, FACT_POLICIES, fqdn);
+    reuse_read(b->reuse, FACT_POLICIES, lender);
+    reuse_read(b->reuse, FACT_POLICIES, STR("*"));
     *out = (struct policy){0};
     for (size_t i = skips_caller; i < COUNT(shelves); i++) {
         struct str host = any_usable(b, fqdn, &shelves[i]) ? fqdn : best_policy_host(b, lender, &shelves[i]);

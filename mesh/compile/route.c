@@ -38,8 +38,10 @@ bool compile_names_place(struct compiler *b, const struct str *refs, size_t coun
     return false;
 }
 
-static bool is_from(const struct route_scope *p, const struct labels *source, struct str source_ns)
+static bool is_from(struct compiler *b, const struct route_scope *p, const struct labels *source, struct str source_ns)
 {
+    if (source->count > 0)
+        reuse_read(b->reuse, FACT_LABELS, STR_NONE);
     return (source_ns.n == 0 || str_eq(source_ns, p->ns)) && labels_match(p->labels, source);
 }
 
@@ -50,7 +52,7 @@ static bool http_holds_here(struct compiler *b, const struct route_scope *p, con
         return false;
     if (m->gateways_count > 0)
         return compile_names_place(b, m->gateways, m->gateways_count, o->meta.ns, p);
-    return is_from(p, &m->source_labels, m->source_namespace);
+    return is_from(b, p, &m->source_labels, m->source_namespace);
 }
 
 /* About anything else all conditions hold together. */
@@ -60,7 +62,7 @@ static bool holds_here(struct compiler *b, const struct route_scope *p, const st
         return false;
     if (m->gateways_count > 0 && !compile_names_place(b, m->gateways, m->gateways_count, o->meta.ns, p))
         return false;
-    return is_from(p, &m->source_labels, m->source_namespace);
+    return is_from(b, p, &m->source_labels, m->source_namespace);
 }
 
 /* ---- HTTP ---- */
@@ -335,24 +337,6 @@ const struct rules *compile_http_rules_at(struct compiler *b, const struct host_
     return NULL;
 }
 
-void compile_routes_inputs(struct compiler *b, const struct rules *rules, const struct route_scope *p)
-{
-    struct inputs *in = &b->inputs;
-
-    inputs_number(in, p->port);
-    inputs_text(in, p->ns);
-    inputs_labels(in, p->labels);
-    inputs_number(in, p->gateway_count);
-    for (size_t i = 0; i < p->gateway_count; i++)
-        inputs_text(in, p->gateways[i]);
-    inputs_digest(in, rules->object->digest);
-    inputs_number(in, rules->http_count);
-    for (size_t i = 0; i < rules->http_count; i++) {
-        inputs_digest(in, rules->http[i].from->digest);
-        compile_action_inputs(b, rules->http[i].from, rules->http[i].rule);
-    }
-}
-
 void compile_add_default_route(struct vhost_builder *v, const struct service *s, uint16_t port)
 {
     struct arena *a = &v->vhost->part.arena;
@@ -588,6 +572,7 @@ static bool add_routes_below(struct tcp_filling *t, struct str wildcard, const s
     struct rules_below x = {.b = t->b, .wildcard = wildcard};
     bool has_names = false;
 
+    reuse_forbid(t->b->reuse);
     if (!t->b->has_unserved)
         index_unserved(t->b);
     host_index_each(&t->b->unserved, wildcard, add_if_below, &x);

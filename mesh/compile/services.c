@@ -136,7 +136,8 @@ static void add_neighbours_entry(struct compiler *b, const struct service *s)
                             .port_count = s->port_count,
                             .is_external = true,
                             .is_named = true,
-                            .since_s = s->since_s};
+                            .since_s = s->since_s,
+                            .digest = s->digest};
     for (size_t i = 0; i < s->port_count; i++) {
         own->ports[i] = s->ports[i];
         own->ports[i].target_port = s->ports[i].number;
@@ -170,6 +171,7 @@ static void choose_services(struct compiler *b, struct service *const *all, size
     map_done(&b->by_fqdn);
     map_done(&b->mesh_names);
     map_done(&b->contested);
+    map_reserve(&b->by_fqdn, n);
     b->service_count = 0;
     b->services = ARENA_ARRAY(&b->tmp, n + 1, struct service *);
     for (size_t i = 0; i < n; i++) {
@@ -267,7 +269,7 @@ static void unpack_needed(struct compiler *b, struct service_list *l)
 
     for (size_t i = 0; i < b->c->service_count; i++)
         unpack_group(b, l, b->c->services[i]->fqdn);
-    for (size_t i = 0; (e = map_each(&b->c->subscribed, &i));) {
+    for (size_t i = 0; !b->needs_only_unpacked && (e = map_each(&b->c->subscribed, &i));) {
         struct str fqdn = e->key, ns;
 
         if (str_cut(&fqdn, '/', &ns))
@@ -277,7 +279,7 @@ static void unpack_needed(struct compiler *b, struct service_list *l)
         unpack_group(b, l, e->key);
     for (size_t i = 0; i < b->self->listener_count; i++)
         unpack_group(b, l, b->self->listeners[i].service);
-    if (compile_takes_unknown(b))
+    if (!b->needs_only_unpacked && compile_takes_unknown(b))
         unpack_port_owners(b, l);
 }
 
@@ -323,6 +325,9 @@ const struct service *compile_service_at(struct compiler *b, struct str fqdn)
 {
     const struct service *s = map_get(&b->by_fqdn, fqdn);
 
+    reuse_read(b->reuse, FACT_SERVICE, fqdn);
+    if (!s)
+        reuse_read(b->reuse, FACT_PACKED, STR_NONE);
     return s || !b->packed || map_get(&b->unpacked, directory_label(fqdn))
                ? s
                : service_table_find(b->packed, STR_NONE, fqdn, &b->tmp);
@@ -332,6 +337,9 @@ const struct service *compile_service_in(struct compiler *b, struct str ns, stru
 {
     const struct service *s = map_get(&b->c->by_service, model_service_key(&b->tmp, ns, fqdn));
 
+    reuse_read(b->reuse, FACT_SERVICE, arena_lower(&b->tmp, fqdn));
+    if (!s)
+        reuse_read(b->reuse, FACT_PACKED, STR_NONE);
     return s ? s : service_table_find(b->c->known, ns, fqdn, &b->tmp);
 }
 

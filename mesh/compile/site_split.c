@@ -11,7 +11,7 @@
 
 static const struct labels *selector_of(const struct compiler *b, const struct service *s)
 {
-    const struct object *o = catalog_object(b->c, KIND_SERVICE, s->ns, s->name);
+    const struct object *o = compile_find_object(b, KIND_SERVICE, s->ns, s->name);
 
     return o ? catalog_service_selector(o) : NULL;
 }

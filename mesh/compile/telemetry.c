@@ -45,8 +45,8 @@ static void find_levels(const struct compiler *b, enum kind_id kind, const struc
 
     for (size_t i = 0; i < TELEMETRY_LEVELS; i++)
         out[i] = NULL;
-    for (size_t i = 0; i < b->c->object_count; i++) {
-        const struct object *o = b->c->objects[i];
+    for (size_t i = 0; i < b->observing.count; i++) {
+        const struct object *o = b->observing.items[i];
         int level = o->meta.kind->id == kind ? level_of(b, o, s, ns, labels) : -1;
 
         if (level >= 0 && (!out[level] || object_older_first(o, out[level]) < 0))
@@ -541,14 +541,15 @@ static void make_targets(struct compiler *b, struct telemetry_set *t)
 void compile_telemetry(struct compiler *b)
 {
     struct telemetry_set *t = &b->out->telemetry;
+    const size_t served = b->as ? 0 : b->self->service_count;
     struct telemetry_rules *servers =
-        ARENA_ARRAY(&b->out->arena, b->self->service_count + 1, struct telemetry_rules);
+        ARENA_ARRAY(&b->out->arena, served + 1, struct telemetry_rules);
     struct telemetry_rules *caller = ARENA_NEW(&b->out->arena, struct telemetry_rules);
 
     make_targets(b, t);
     if (make_rules(b, NULL, caller))
         t->caller = caller;
-    for (size_t i = 0; i < b->self->service_count; i++)
+    for (size_t i = 0; i < served; i++)
         t->server_count += make_rules(b, &b->self->services[i], &servers[t->server_count]);
     t->servers = servers;
 }

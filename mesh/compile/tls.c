@@ -83,7 +83,7 @@ static void put_key(struct arena *a, struct tls_material *m, struct str prefix)
 
 static const struct credential *find_credential(const struct compiler *b, struct str ns, struct str name)
 {
-    const struct object *o = catalog_object(b->c, KIND_CREDENTIAL, ns, name);
+    const struct object *o = compile_find_object(b, KIND_CREDENTIAL, ns, name);
 
     return o ? o->spec : NULL;
 }

@@ -125,6 +125,7 @@ static void fill_keys(const struct compiler *b, struct arena *a, const struct ob
                      STR_ARG(from->issuer))
             ->object = object_label(b->f->arena, &o->meta);
     } else if (source_of(a, o, from, &source)) {
+        reuse_read(b->reuse, FACT_KEYS, STR_NONE);
         found = b->self->issuer_keys ? map_get(b->self->issuer_keys, source.key) : NULL;
         to->keys_uri = arena_str(a, uri_of(from));
         to->keys_source = arena_str(a, source.key);

@@ -174,14 +174,15 @@ static bool fill_rule(struct compiler *b, const struct local_service *local,
 
 void compile_tracing(struct compiler *b)
 {
+    const size_t served = b->as ? 0 : b->self->service_count;
     struct arena *a = &b->out->arena;
     struct trace_rules *t = ARENA_NEW(a, struct trace_rules);
     struct trace_rule *callers = ARENA_NEW(a, struct trace_rule);
 
     if (fill_rule(b, NULL, &b->who, callers))
         t->callers = callers;
-    t->services = ARENA_ARRAY(a, b->self->service_count, struct trace_rule);
-    for (size_t i = 0; i < b->self->service_count; i++) {
+    t->services = ARENA_ARRAY(a, served, struct trace_rule);
+    for (size_t i = 0; i < served; i++) {
         const struct local_service *s = &b->self->services[i];
         struct workload_labels who;
 

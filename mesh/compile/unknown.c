@@ -111,7 +111,8 @@ void compile_unknown_hosts(struct compiler *b, struct table *t)
     struct vhost_builder v;
     struct arena *a;
 
-    if (map_put(&t->taken, STR("*"), t))
+    reuse_forbid(b->reuse); /* the listener adds to its table */
+    if (!reuse_claim(b->reuse, t->scope, STR("*")))
         return;
     v = compile_vhost_begin(b, route_name(b));
     a = &v.vhost->part.arena;
@@ -166,23 +167,20 @@ static struct listener *new_listener(struct compiler *b, struct str name, struct
     l->http = part_ref(t->made);
     compile_unknown_tcp(&tcp);
     compile_tcp_end(&tcp);
-    snapshot_add_listener(b->out, l);
     return l;
 }
 
 struct listener *compile_listener_of_port(struct compiler *b, uint16_t number)
 {
     const struct addr any = {.family = 4, .port = number};
-    struct str table = arena_printf(&b->tmp, "%u", number),
-               name = arena_printf(&b->tmp, "0.0.0.0_%u", number);
-    struct listener *l = map_get(&b->outbound, name);
+    struct listener *l = compile_outbound_at(b, &any, 0);
 
     if (l)
         return l;
-    l = new_listener(b, name, table, &any);
+    l = new_listener(b, arena_printf(&b->tmp, "0.0.0.0_%u", number),
+                     arena_printf(&b->tmp, "%u", number), &any);
     l->http->port = number; /* hosts of the directory are found there */
-    map_put(&b->listeners, name, b);
-    map_put(&b->outbound, name, l);
+    compile_add_outbound(b, l);
     return l;
 }
 
@@ -300,6 +298,7 @@ void compile_unknown(struct compiler *b)
      * first, so the protocol is not sniffed. */
     static const uint16_t ports[] = {80, 25, 3306, 27017};
     const struct addr nowhere = {0};
+    struct listener *l;
     struct cluster *c;
 
     if (refuses(b)) { /* a request to a known address may name an unknown host */
@@ -314,5 +313,7 @@ void compile_unknown(struct compiler *b)
     add_pending_names(b);
     for (size_t i = 0; i < COUNT(ports); i++)
         (void)compile_listener_of_port(b, ports[i]); /* made if absent */
-    new_listener(b, STR("unknown"), STR("unknown"), &nowhere)->takes_unknown = true;
+    l = new_listener(b, STR("unknown"), STR("unknown"), &nowhere);
+    l->takes_unknown = true;
+    snapshot_add_listener(b->out, l);
 }

@@ -49,28 +49,19 @@ struct vhost_builder compile_vhost_begin(struct compiler *b, struct str name)
     return (struct vhost_builder){.b = b, .vhost = v};
 }
 
-void compile_vhost_inputs(struct vhost_builder *v, const char *kind)
+static void add_vhost(struct compiler *b, struct table *t, struct vhost *v)
 {
-    struct inputs *in = &v->b->inputs;
-
-    inputs_begin(in, kind, v->vhost->name);
-    inputs_number(in, v->vhost->domain_count);
-    for (size_t i = 0; i < v->vhost->domain_count; i++)
-        inputs_text(in, v->vhost->domains[i]);
+    t->vhosts = compile_room(&b->tmp, t->vhosts, t->count, &t->cap, sizeof(struct vhost *));
+    t->vhosts[t->count++] = v;
 }
 
-bool compile_vhost_keep(struct vhost_builder *v)
+bool compile_vhost_keep(struct compiler *b, struct table *t, struct reuse_mark *mark)
 {
-    struct vhost *kept;
+    struct vhost *kept = reuse_find(b->reuse, &b->inputs, mark);
 
-    v->vhost->part.inputs = inputs_end(&v->b->inputs);
-    kept = inputs_find(&v->b->inputs, v->vhost->part.inputs);
-    if (!kept)
-        return false;
-    part_unref(v->vhost);
-    v->vhost = kept;
-    v->is_kept = true;
-    return true;
+    if (kept)
+        add_vhost(b, t, kept);
+    return kept != NULL;
 }
 
 static void settle_routes(struct vhost_builder *v)
@@ -89,10 +80,8 @@ static void settle_routes(struct vhost_builder *v)
 
 void compile_vhost_end(struct vhost_builder *v, struct table *t)
 {
-    if (!v->is_kept)
-        settle_routes(v);
-    t->vhosts = compile_room(&v->b->tmp, t->vhosts, t->count, &t->cap, sizeof(struct vhost *));
-    t->vhosts[t->count++] = v->vhost;
+    settle_routes(v);
+    add_vhost(v->b, t, v->vhost);
 }
 
 struct table *compile_table_for(struct compiler *b, struct str name)
@@ -106,7 +95,7 @@ struct table *compile_table_for(struct compiler *b, struct str name)
     t->made->part.unref_children = unref_table;
     t->made->name = arena_str(&t->made->part.arena, name);
     map_init(&t->made->by_host);
-    map_init(&t->taken);
+    t->scope = str_hash(name);
     map_put(&b->tables, name, t);
     return t;
 }
@@ -123,12 +112,12 @@ void compile_tables_end(struct compiler *b)
         for (size_t k = 0; k < t->count; k++)
             made->vhosts[k] = t->vhosts[k];
         made->vhost_count = t->count;
-        map_done(&t->taken);
         part_unref(made); /* its listeners hold it now */
     }
 }
 
 struct domains {
+    struct compiler *b;
     struct table *table;
     struct vhost *vhost;
     struct str *list; /* in the vhost's arena, with room */
@@ -140,7 +129,7 @@ static void add_domain(void *arg, struct str domain)
 {
     struct domains *d = arg;
 
-    if (map_put(&d->table->taken, domain, d->table))
+    if (!reuse_claim(d->b->reuse, d->table->scope, domain))
         return;
     d->list[d->count++] = arena_str(&d->vhost->part.arena, domain);
 }
@@ -148,7 +137,7 @@ static void add_domain(void *arg, struct str domain)
 static void add_service_domains(struct compiler *b, struct table *t, struct vhost *v,
                                 const struct service *s)
 {
-    struct domains d = {.table = t, .vhost = v};
+    struct domains d = {.b = b, .table = t, .vhost = v};
     struct addr *addresses;
     size_t n = compile_service_addresses(b, s, &addresses);
     char text[ADDR_TEXT_MAX];
@@ -163,20 +152,23 @@ static void add_service_domains(struct compiler *b, struct table *t, struct vhos
     v->domain_count = d.count;
 }
 
+void compile_service_inputs(struct compiler *b, const char *kind, const struct service *s, const struct service_port *port,
+                            const struct table *t)
+{
+    inputs_begin(&b->inputs, kind, s->key);
+    inputs_number(&b->inputs, t->scope);
+    inputs_number(&b->inputs, port->number);
+}
+
 /* What the rules say of a service's port; its endpoints where they say nothing. */
 void compile_service_routes(struct vhost_builder *v, const struct service *s, const struct service_port *port)
 {
     struct route_scope place = compile_mesh_place(v->b, port->number);
-    const struct rules *rules = compile_http_rules_at(v->b, compile_rules_for(v->b, arena_lower(&v->b->tmp, s->fqdn)), &place);
+    const struct str fqdn = arena_lower(&v->b->tmp, s->fqdn);
+    const struct rules *rules = compile_http_rules_at(v->b, compile_rules_for(v->b, fqdn), &place);
     bool is_subscribed = compile_is_subscribed(v->b, s);
 
-    compile_vhost_inputs(v, "service");
-    inputs_text(&v->b->inputs, s->key);
-    inputs_number(&v->b->inputs, is_subscribed ? port->number : 0);
-    if (is_subscribed && rules)
-        compile_routes_inputs(v->b, rules, &place);
-    if (compile_vhost_keep(v))
-        return;
+    reuse_read(v->b->reuse, FACT_SERVICE, fqdn);
     if (!is_subscribed)
         compile_add_pending_route(v, s);
     else if (rules)
@@ -190,13 +182,18 @@ void compile_service_routes(struct vhost_builder *v, const struct service *s, co
 void compile_service_vhost(struct compiler *b, const struct service *s,
                            const struct service_port *port, struct table *t, uint16_t number)
 {
-    struct str fqdn = arena_lower(&b->tmp, s->fqdn);
-    struct vhost_builder v =
-        compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:%u", STR_ARG(fqdn), number));
+    struct reuse_mark mark;
+    struct vhost_builder v;
 
+    compile_service_inputs(b, "service", s, port, t);
+    inputs_number(&b->inputs, number);
+    if (compile_vhost_keep(b, t, &mark))
+        return;
+    v = compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:%u", STR_ARG(arena_lower(&b->tmp, s->fqdn)), number));
     add_service_domains(b, t, v.vhost, s);
     compile_service_routes(&v, s, port);
     compile_vhost_end(&v, t);
+    reuse_end(b->reuse, &mark, &v.vhost->part);
 }
 
 bool compile_has_service(struct compiler *b, struct str host)
@@ -209,30 +206,37 @@ bool compile_has_service(struct compiler *b, struct str host)
     return exact && scope_sees(&b->scope, exact);
 }
 
+static void unregistered_vhost(struct compiler *b, struct table *t, struct str host, const struct host_rules *list)
+{
+    const struct route_scope place = compile_mesh_place(b, 80);
+    const struct rules *chosen = compile_http_rules_at(b, list, &place);
+    struct reuse_mark mark;
+    struct vhost_builder v;
+    struct domains d;
+
+    chosen = chosen ? chosen : list->rules;
+    inputs_begin(&b->inputs, "host without a service", host);
+    inputs_number(&b->inputs, t->scope);
+    inputs_digest(&b->inputs, chosen->digest);
+    if (compile_vhost_keep(b, t, &mark))
+        return;
+    v = compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:80", STR_ARG(host)));
+    d = (struct domains){b, t, v.vhost, ARENA_ARRAY(&v.vhost->part.arena, 1, struct str), 0};
+    add_domain(&d, host);
+    v.vhost->domains = d.list;
+    v.vhost->domain_count = d.count;
+    compile_add_routes(&v, chosen, &place);
+    compile_vhost_end(&v, t);
+    reuse_end(b->reuse, &mark, &v.vhost->part);
+}
+
 static void add_unregistered(struct compiler *b, struct table *t, const struct map *rules)
 {
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(rules, &i));) {
-        struct route_scope place = compile_mesh_place(b, 80);
-        const struct host_rules *list = e->value;
-        const struct rules *chosen = compile_http_rules_at(b, list, &place);
-        struct domains d;
-        struct vhost_builder v;
-
-        if (compile_has_service(b, e->key))
-            continue;
-        v = compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:80", STR_ARG(e->key)));
-        d = (struct domains){t, v.vhost, ARENA_ARRAY(&v.vhost->part.arena, 1, struct str), 0};
-        add_domain(&d, e->key);
-        v.vhost->domains = d.list;
-        v.vhost->domain_count = d.count;
-        compile_vhost_inputs(&v, "host without a service");
-        chosen = chosen ? chosen : list->rules;
-        compile_routes_inputs(b, chosen, &place);
-        if (!compile_vhost_keep(&v))
-            compile_add_routes(&v, chosen, &place);
-        compile_vhost_end(&v, t);
+        if (!compile_has_service(b, e->key))
+            unregistered_vhost(b, t, e->key, e->value);
     }
 }
 

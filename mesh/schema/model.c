@@ -103,6 +103,42 @@ const struct addr *model_local_address(const struct self *self)
     return self->private_address.family ? &self->private_address : &self->address;
 }
 
+static uint64_t add_to_digest(uint64_t digest, uint64_t more)
+{
+    return str_hash((struct str){(const char *)(const uint64_t[]){digest, more}, 2 * sizeof(more)});
+}
+
+static uint64_t add_labels_to_digest(uint64_t digest, const struct labels *l)
+{
+    for (size_t i = 0; i < l->count; i++)
+        digest = add_to_digest(digest + str_hash(l->items[i].key), str_hash(l->items[i].value));
+    return add_to_digest(digest, l->count);
+}
+
+static uint64_t add_address_to_digest(uint64_t digest, const struct addr *at)
+{
+    return add_to_digest(digest + str_hash((struct str){(const char *)at->ip, sizeof(at->ip)}),
+                         (uint64_t)at->family << 16 | at->port);
+}
+
+uint64_t model_service_digest(const struct local_service *s)
+{
+    const struct str texts[] = {s->key,      s->ns,       s->name,     s->fqdn,  s->account,
+                                s->identity, s->instance, s->protocol, s->consul};
+    const uint16_t numbers[] = {s->port,         s->service_port, s->former_port,        s->is_gateway,
+                                s->calls.is_set, s->lacks_rules,  s->takes_proxy_header, (uint16_t)s->underscores};
+    uint64_t digest = str_hash((struct str){(const char *)numbers, sizeof(numbers)});
+
+    for (size_t i = 0; i < COUNT(texts); i++)
+        digest = add_to_digest(digest, str_hash(texts[i]));
+    digest = add_labels_to_digest(digest, &s->labels);
+    digest = add_labels_to_digest(digest, &s->ungranted);
+    digest = add_labels_to_digest(digest, &s->namespace_only);
+    digest = add_address_to_digest(digest, &s->listen);
+    digest = add_address_to_digest(digest, &s->app);
+    return s->successor ? add_to_digest(digest, model_service_digest(s->successor)) : digest;
+}
+
 bool model_has_callers(const struct local_service *s)
 {
     return s->calls.is_set || labels_get(&s->labels, STR(CALLERS_LABEL)).n > 0;

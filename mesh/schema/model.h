@@ -95,6 +95,7 @@ struct service {
     struct service *same_name; /* the next one of this fqdn; by catalog_build, else NULL */
     struct workload *listed;   /* instances that are only listed, by their `next`; by catalog_build, else NULL */
     struct str members;        /* the resource "members/KEY" (sync.h); by catalog_build, else empty */
+    uint64_t digest;           /* of the resource that an agent has read it from; else 0 */
 };
 
 /* Is it the host of a ServiceEntry that has neither a virtual address nor `addresses`? */
@@ -156,7 +157,8 @@ struct workload {
 /* What a gateway does with headers that have '_' in their name. */
 enum underscores { UNDERSCORES_UNSET, UNDERSCORES_DROPPED, UNDERSCORES_PASSED };
 
-/* A service that runs on this very host behind this agent: compile's "self". */
+/* A service that runs on this very host behind this agent: compile's "self". A new member that views
+ * or listeners depend on belongs in model_service_digest(). */
 struct local_service {
     struct str key, ns, name, fqdn, account, identity;
     struct str instance;   /* where several of the service are on this host; empty: there is one */
@@ -319,6 +321,9 @@ bool labels_have_key(const struct labels *l, struct str key);
 bool labels_match(const struct labels *have,
                   const struct labels *want); /* every wanted one equal */
 
+/* A digest of all that decides which documents apply to the service, and what its listeners are.
+ * Its health and weight are left out. */
+uint64_t model_service_digest(const struct local_service *s);
 bool model_has_callers(const struct local_service *s);
 /* Is it in Consul's answers, but neither an endpoint nor a gateway? */
 bool model_is_only_listed(const struct local_service *s);

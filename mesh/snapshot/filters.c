@@ -47,9 +47,6 @@ void listener_list_filters(struct listener *l)
 
 void vhost_list_filters(struct vhost *v)
 {
-    if (v->has_filters)
-        return; /* workers may be reading them */
-    v->has_filters = true;
     for (size_t i = 0; i < v->route_count; i++) {
         struct route *r = &v->routes[i];
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/array.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -45,14 +46,17 @@ void part_unref(void *part)
     if (p->unref_children)
         p->unref_children(p);
     arena_done(&p->arena);
+    mem_free(p->origin);
     mem_free(p);
 }
 
-/* `old` takes the place of `made`, which is equal: from now on it is what those inputs come to. */
-static void *part_instead(struct part *old, struct part *made)
+void *part_instead(struct part *old, struct part *made)
 {
-    if (made->inputs)
-        old->inputs = made->inputs;
+    if (made->origin) {
+        mem_free(old->origin);
+        old->origin = made->origin;
+        made->origin = NULL;
+    }
     part_unref(made);
     return part_ref(old);
 }
@@ -85,10 +89,20 @@ static struct str domain_key(struct str domain)
 
 static void index_table(struct route_table *t)
 {
+    size_t domains = 0;
+
+    for (size_t i = 0; i < t->vhost_count; i++)
+        domains += t->vhosts[i]->domain_count;
+    map_reserve(&t->by_host, domains);
+    t->part.is_sealed = true;
     for (size_t i = 0; i < t->vhost_count; i++) {
         struct vhost *v = t->vhosts[i];
 
-        route_index_build(v);
+        if (!v->part.is_sealed) {
+            vhost_list_filters(v);
+            route_index_build(v);
+            v->part.is_sealed = true;
+        }
         for (size_t k = 0; k < v->domain_count; k++) {
             struct str domain = domain_key(v->domains[k]);
 
@@ -248,6 +262,7 @@ struct snapshot *snapshot_unref(struct snapshot *s)
     map_done(&s->by_inbound);
     map_done(&s->by_bound);
     map_done(&s->by_chain);
+    multimap_done(&s->inbound_by_service);
     part_unref(s->directory);
     telemetry_done(&s->telemetry);
     arena_done(&s->arena);
@@ -339,8 +354,10 @@ static void index_listener(struct snapshot *s, struct listener *l)
         index_chain(s, l);
     else if (l->is_bound)
         index_at(&s->by_bound, listener_key(&l->at, false, &k), l);
-    if (l->kind == LISTENER_INBOUND)
+    if (l->kind == LISTENER_INBOUND) {
         index_at(&s->by_inbound, listener_key(&l->at, true, &k), l);
+        multimap_add(&s->inbound_by_service, l->service, l);
+    }
     if (l->takes_unknown)
         s->unknown = l;
     else if (l->block_bits)
@@ -353,38 +370,21 @@ static void index_listener(struct snapshot *s, struct listener *l)
 struct former {
     const struct snapshot *previous; /* NULL: there is none */
     size_t next;                     /* of its listeners: most keep their order */
-    struct map listeners;            /* kind and name -> place in previous->listeners; filled when the order has changed */
-    struct map tables;               /* name -> struct route_table * */
+    struct map listeners;            /* name -> place in previous->listeners; filled when the order has changed */
+    struct map tables;               /* name -> struct route_table *; filled when a table has a new listener */
     struct map made;                 /* pointer of a new table -> the table to use */
+    struct route_table **replaced;   /* they stay alive, because `made` knows them by their address */
+    size_t replaced_count, replaced_cap;
 };
-
-static void former_init(struct former *f, const struct snapshot *previous)
-{
-    const struct route_table *last = NULL;
-
-    *f = (struct former){.previous = previous};
-    map_init(&f->listeners);
-    map_init(&f->tables);
-    map_init(&f->made);
-    for (size_t i = 0; previous && i < previous->listener_count; i++) {
-        struct route_table *t = previous->listeners[i]->http;
-
-        if (t && t != last)
-            map_put(&f->tables, t->name, t);
-        last = t;
-    }
-}
 
 static void former_done(struct former *f)
 {
     map_done(&f->listeners);
     map_done(&f->tables);
     map_done(&f->made);
-}
-
-static struct str listener_name(struct arena *a, const struct listener *l)
-{
-    return arena_printf(a, "%d %.*s", (int)l->kind, STR_ARG(l->name));
+    for (size_t i = 0; i < f->replaced_count; i++)
+        part_unref(f->replaced[i]);
+    mem_free(f->replaced);
 }
 
 static bool are_namesakes(const struct listener *a, const struct listener *b)
@@ -392,14 +392,8 @@ static bool are_namesakes(const struct listener *a, const struct listener *b)
     return a->kind == b->kind && str_eq(a->name, b->name);
 }
 
-static void index_former_listeners(struct former *f, struct arena *a)
-{
-    for (size_t i = 0; i < f->previous->listener_count; i++)
-        map_put(&f->listeners, listener_name(a, f->previous->listeners[i]), &f->previous->listeners[i]);
-}
-
 /* The previous root's listener of that name; NULL: it has none. */
-static struct listener *former_listener(struct former *f, const struct listener *l, struct arena *a)
+static struct listener *former_listener(struct former *f, const struct listener *l)
 {
     const struct snapshot *p = f->previous;
     struct listener **at;
@@ -408,13 +402,27 @@ static struct listener *former_listener(struct former *f, const struct listener 
         return NULL;
     if (f->next < p->listener_count && are_namesakes(p->listeners[f->next], l))
         return p->listeners[f->next++];
-    if (f->listeners.count == 0)
-        index_former_listeners(f, a);
-    at = map_get(&f->listeners, listener_name(a, l));
-    if (!at)
+    for (size_t i = f->listeners.count > 0 ? p->listener_count : 0; i < p->listener_count; i++)
+        map_put(&f->listeners, p->listeners[i]->name, &p->listeners[i]);
+    at = map_get(&f->listeners, l->name);
+    if (!at || !are_namesakes(*at, l))
         return NULL;
     f->next = (size_t)(at - p->listeners) + 1;
     return *at;
+}
+
+/* `old` is the former version of a listener that has the table, or NULL. */
+static struct route_table *former_table(struct former *f, const struct listener *old, struct str name)
+{
+    const struct snapshot *p = f->previous;
+
+    if (old && old->http && str_eq(old->http->name, name))
+        return old->http;
+    for (size_t i = p && f->tables.count > 0 ? p->listener_count : 0; p && i < p->listener_count; i++) {
+        if (p->listeners[i]->http)
+            map_put(&f->tables, p->listeners[i]->http->name, p->listeners[i]->http);
+    }
+    return map_get(&f->tables, name);
 }
 
 /* A key of a set of pointers. */
@@ -440,9 +448,9 @@ static bool share_vhosts(struct route_table *t, const struct route_table *old)
 
     map_init(&by_name);
     for (size_t i = 0; i < t->vhost_count; i++) {
-        struct vhost *v = former_vhost(old, i, t->vhosts[i]->name, &by_name);
+        struct vhost *v = t->vhosts[i]->part.is_sealed ? NULL : former_vhost(old, i, t->vhosts[i]->name, &by_name);
 
-        if (v && v != t->vhosts[i] && members_equal(&snapshot_vhost_shape, v, t->vhosts[i]))
+        if (v && members_equal(&snapshot_vhost_shape, v, t->vhosts[i]))
             t->vhosts[i] = part_instead(&v->part, &t->vhosts[i]->part);
         is_same = is_same && t->vhosts[i] == old->vhosts[i];
     }
@@ -451,16 +459,14 @@ static bool share_vhosts(struct route_table *t, const struct route_table *old)
 }
 
 /* The table to use instead of `t`: itself, finished, or the previous root's. */
-static struct route_table *seal_table(struct former *f, struct route_table *t)
+static struct route_table *seal_table(struct former *f, struct route_table *t, const struct listener *former)
 {
     const void *p = t;
-    struct route_table *use = map_get(&f->made, pointer_key(&p)), *old;
+    struct route_table *use = t->part.is_sealed ? t : map_get(&f->made, pointer_key(&p)), *old;
 
     if (use)
         return use;
-    for (size_t i = 0; i < t->vhost_count; i++)
-        vhost_list_filters(t->vhosts[i]);
-    old = map_get(&f->tables, t->name);
+    old = former_table(f, former, t->name);
     use = old && share_vhosts(t, old) && t->port == old->port ? old : t;
     if (use == t)
         index_table(t);
@@ -468,8 +474,6 @@ static struct route_table *seal_table(struct former *f, struct route_table *t)
     return use;
 }
 
-/* Tables that are replaced stay alive until every listener was looked at: `made` knows them by
- * their address. */
 static int smallest_first(const void *x, const void *y)
 {
     const struct listener *a = *(struct listener *const *)x, *b = *(struct listener *const *)y;
@@ -477,35 +481,43 @@ static int smallest_first(const void *x, const void *y)
     return a->block_bits != b->block_bits ? (int)b->block_bits - (int)a->block_bits : addr_order(&a->at, &b->at);
 }
 
-static void seal_listeners(struct snapshot *s, struct former *f, struct arena *a)
+/* Return the listener to use instead of `l`: itself, finished, or the previous root's. */
+static struct listener *seal_listener(struct former *f, struct listener *l)
 {
-    struct route_table **replaced = mem_array(s->listener_count + 1, sizeof(struct route_table *));
-    size_t replaced_count = 0, blocks = 0;
+    struct listener *old = former_listener(f, l);
+    struct route_table *use = l->http ? seal_table(f, l->http, old) : NULL;
+
+    if (use != l->http) {
+        ARRAY_PUSH(f->replaced, f->replaced_count, f->replaced_cap, l->http);
+        l->http = part_ref(use);
+    }
+    if (old && old->http == l->http && members_equal(&snapshot_listener_shape, old, l))
+        return part_instead(&old->part, &l->part);
+    listener_list_filters(l);
+    l->part.is_sealed = true;
+    return l;
+}
+
+static void seal_listeners(struct snapshot *s, struct former *f)
+{
+    const struct snapshot *p = f->previous;
+    size_t blocks = 0;
 
     for (size_t i = 0; i < s->listener_count; i++)
         blocks += s->listeners[i]->block_bits != 0;
     s->blocks = ARENA_ARRAY(&s->arena, blocks + 1, struct listener *);
+    if (p) {
+        map_reserve(&s->by_outbound, p->by_outbound.count);
+        map_reserve(&s->by_chain, p->by_chain.count);
+    }
     for (size_t i = 0; i < s->listener_count; i++) {
-        struct listener *l = s->listeners[i], *old;
-        struct route_table *use = l->http ? seal_table(f, l->http) : NULL;
-
-        if (use != l->http) {
-            replaced[replaced_count++] = l->http;
-            l->http = part_ref(use);
-        }
-        old = former_listener(f, l, a);
-        if (old && old->http == l->http && members_equal(&snapshot_listener_shape, old, l)) {
-            s->listeners[i] = part_ref(old);
-            part_unref(l);
-        } else {
-            listener_list_filters(l);
-        }
+        if (!s->listeners[i]->part.is_sealed)
+            s->listeners[i] = seal_listener(f, s->listeners[i]);
+        else if (p && f->next < p->listener_count && p->listeners[f->next] == s->listeners[i])
+            f->next++;
         index_listener(s, s->listeners[i]);
     }
     qsort(s->blocks, s->block_count, sizeof(struct listener *), smallest_first);
-    for (size_t i = 0; i < replaced_count; i++)
-        part_unref(replaced[i]);
-    mem_free(replaced);
 }
 
 static void share_endpoints(struct cluster *c, const struct cluster *old)
@@ -520,6 +532,7 @@ static void share_endpoints(struct cluster *c, const struct cluster *old)
 
 static void seal_clusters(struct snapshot *s, const struct snapshot *previous)
 {
+    map_reserve(&s->by_cluster, s->cluster_count);
     for (size_t i = 0; i < s->cluster_count; i++) {
         struct cluster *c = s->clusters[i];
         struct cluster *old = previous ? map_get(&previous->by_cluster, c->name) : NULL;
@@ -534,19 +547,15 @@ static void seal_clusters(struct snapshot *s, const struct snapshot *previous)
 
 void snapshot_seal(struct snapshot *s, const struct snapshot *previous)
 {
-    struct former f;
-    struct arena a;
+    struct former f = {.previous = previous};
 
-    arena_init(&a);
-    former_init(&f, previous);
-    seal_listeners(s, &f, &a);
+    seal_listeners(s, &f);
     seal_clusters(s, previous);
     if (previous && s->directory && directory_equal(s->directory, previous->directory)) {
         part_unref(s->directory);
         s->directory = part_ref(previous->directory);
     }
     former_done(&f);
-    arena_done(&a);
 }
 
 static const struct listener *block_of(const struct snapshot *s, const struct addr *at)

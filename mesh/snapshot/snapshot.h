@@ -15,7 +15,7 @@
 
 #include "mesh/base/addr.h"
 #include "mesh/base/arena.h"
-#include "mesh/base/map.h"
+#include "mesh/base/multimap.h"
 #include "mesh/expr/header_format.h"
 #include "mesh/expr/match.h"
 #include "mesh/schema/caller_key.h"
@@ -40,13 +40,17 @@ struct trace_rules;
 
 struct part {
     atomic_uint refs;
+    bool is_sealed; /* of a listener, route table or virtual host: workers may be reading it */
     struct arena arena;
     void (*unref_children)(struct part *p); /* releases parts it points to; NULL if none */
-    uint64_t inputs; /* digest of what it is compiled from, or 0 (mesh/compile/inputs.h); only the compiler's thread reads and writes it */
+    /* What it is compiled from (mesh/compile/reuse.h), in one block of the heap; or NULL. Only the compiler's thread uses it. */
+    struct part_origin *origin;
 };
 
 void *part_ref(void *part);   /* any struct that begins with a struct part */
 void part_unref(void *part);  /* NULL is fine */
+/* Release `made`, and return a new reference to the equal part `old`, which gets its origin. */
+void *part_instead(struct part *old, struct part *made);
 
 /* ---- clusters and endpoints ---- */
 
@@ -434,7 +438,6 @@ struct vhost {
     struct route *routes; /* first match wins */
     size_t route_count;
     struct str service;   /* namespace/fqdn to subscribe to when a route is ROUTE_PENDING */
-    bool has_filters;     /* those of its routes are listed; snapshot_seal does it once */
     struct route_index index;
 };
 
@@ -650,6 +653,7 @@ struct snapshot {
     size_t block_count;
     const struct listener *unknown; /* the one that takes_unknown; NULL: such connections do not come here */
     struct map by_inbound;  /* bound ones too: in-memory pairs find them by port */
+    struct multimap inbound_by_service; /* key of a service -> struct listener * */
     struct map by_bound;
     struct map by_chain; /* address and server name -> struct listener * */
     struct directory *directory; /* a part: services that callers see; NULL: they see none. directory.h */

@@ -1,13 +1,16 @@
-/* Routes and clusters are compiled again whenever one of their inputs has changed, and only then
- * (mesh/compile/inputs.h). */
+/* Listeners, routes and clusters are compiled again whenever one of their inputs has changed, and
+ * only then (mesh/compile/reuse.h). */
 #include "test/unit/fixtures/compile_world.h"
 
 #include "mesh/base/hash.h"
 #include "mesh/base/random.h"
+#include "mesh/snapshot/token_rule.h"
 
 #define NETWORKING "apiVersion: networking.istio.io/v1\nkind: "
 
-/* Each is one thing that routes or clusters depend on, with a value from 0 to 2. */
+#define SECURITY "apiVersion: security.istio.io/v1\nkind: "
+
+/* Each is one thing that the parts depend on, with a value from 0 to 2. */
 enum input {
     DOMAIN_NAME,
     HOST_ID,
@@ -42,6 +45,24 @@ enum input {
     GATEWAY_NAME,
     GATEWAY_LABEL,
     TO_HTTPS,
+    RIVAL,
+    SIDECAR,
+    TCP_RULE,
+    OWN_PORT,
+    OWN_ADDRESS,
+    OWN_POOL,
+    OWN_TLS,
+    ACCESS,
+    USERS,
+    ISSUER,
+    KEYS,
+    LIMIT,
+    CALLERS,
+    CERTIFICATE,
+    SERVER,
+    OTHER_SERVER,
+    GATEWAY_ACCESS,
+    GATEWAY_LIMIT,
     INPUTS
 };
 
@@ -49,7 +70,8 @@ struct mesh {
     struct world w;
     const unsigned *is; /* by enum input */
     bool has_fixed_digests;
-    struct map names;
+    struct map names, issuers;
+    struct issuer_keys keys;
     struct name_addresses answer;
 };
 
@@ -138,7 +160,7 @@ static void add_routes(struct mesh *m)
         apply(m, TEXT(m,
                       NETWORKING "VirtualService\nmetadata: {name: web, namespace: default}\n"
                                  "spec:\n  hosts: [web, nowhere.example.com]\n  gateways: [mesh, "
-                                 "g0, g1, g2]\n  http:\n"
+                                 "g0, g1, g2, g3]\n  http:\n"
                                  "  - {match: [{uri: {prefix: /d}}], delegate: {name: part}}\n"
                                  "  - {match: [{sourceLabels: {tier: t1}, uri: {prefix: /l}}], "
                                  "route: [{destination: {host: target}}]}\n"
@@ -219,6 +241,120 @@ static void add_policies(struct mesh *m)
                      "spec: {host: proxied, trafficPolicy: {proxyProtocol: {version: V1}}}\n"));
 }
 
+static void add_connections(struct mesh *m)
+{
+    const unsigned *is = m->is;
+
+    (void)add_service(m, "default", "db", 30, "a:TCP:5432", true);
+    if (is[RIVAL] > 0) /* it claims an address or a name of another */
+        (void)add_service(m, "default", "a", is[RIVAL] == 1 ? 12 : 30, "a:HTTP:80,b:TCP:5432",
+                          true);
+    if (is[TCP_RULE] > 0)
+        apply(m,
+              TEXT(m,
+                   NETWORKING "VirtualService\nmetadata: {name: db, namespace: default}\n"
+                              "spec: {hosts: [db], tcp: [{route: [{destination: {host: %s}}]}]}\n",
+                   is[TCP_RULE] == 1 ? "mirror" : "mirrors"));
+    if (is[SIDECAR] == 2)
+        apply(m, STR(NETWORKING "Sidecar\nmetadata: {name: default, namespace: default}\n"
+                                "spec: {outboundTrafficPolicy: {mode: REGISTRY_ONLY}}\n"));
+}
+
+static void add_guards(struct mesh *m, const char *app, unsigned access, unsigned limit)
+{
+    if (access > 0)
+        apply(m, TEXT(m,
+                      SECURITY "AuthorizationPolicy\nmetadata: {name: %s, namespace: default}\n"
+                               "spec: {selector: {matchLabels: {app: %s}}, action: DENY, rules: "
+                               "[{to: [{operation: {%s, paths: [/x]}}]}]}\n",
+                      app, app, access == 1 ? "hosts: [nowhere.example.com]" : "methods: [PUT]"));
+    if (limit > 0)
+        apply(m, TEXT(m,
+                      "apiVersion: weft/v1\nkind: RateLimit\nmetadata: {name: %s, namespace: "
+                      "default}\nspec: {selector: {matchLabels: {app: %s}}, limits: [{name: all, "
+                      "requests: %u, interval: 1s}]}\n",
+                      app, app, limit));
+}
+
+static void add_served(struct mesh *m)
+{
+    const unsigned *is = m->is;
+    struct local_service *s = &m->w.locals[0];
+
+    world_leave_loopback(&m->w);
+    s->app.ip[3] += (uint8_t)is[OWN_ADDRESS];
+    if (is[CALLERS] > 0)
+        s->calls = (struct caller_key){.is_set = true, .has_user = true, .user = 1000};
+    (void)add_service(m, "default", "served", 31, "http:HTTP:9000", false);
+    add_guards(m, "served", is[ACCESS], is[LIMIT]);
+    if (is[OWN_POOL] > 0)
+        apply(m, TEXT(m,
+                      NETWORKING "DestinationRule\nmetadata: {name: served, namespace: default}\n"
+                                 "spec: {host: served, trafficPolicy: {connectionPool: {tcp: "
+                                 "{maxConnections: %u}}}}\n",
+                      is[OWN_POOL]));
+    if (is[OWN_TLS] > 0)
+        apply(m, TEXT(m,
+                      SECURITY "PeerAuthentication\nmetadata: {name: p, namespace: %s}\n"
+                               "spec: {mtls: {mode: STRICT}}\n",
+                      is[OWN_TLS] == 1 ? "default" : "istio-system"));
+    apply(m, TEXT(m,
+                  SECURITY "RequestAuthentication\nmetadata: {name: r, namespace: default}\n"
+                           "spec: {jwtRules: [{issuer: i%u, jwksUri: 'https://keys.test/'}]}\n",
+                  is[ISSUER]));
+    m->keys = (struct issuer_keys){ISSUER_KEYS_MISSING, STR_NONE};
+    m->w.self.issuer_keys = &m->issuers;
+    if (is[KEYS] > 0)
+        map_put(&m->issuers, STR("https://keys.test/"), &m->keys);
+    apply(m,
+          STR(SECURITY "AuthorizationPolicy\nmetadata: {name: users, namespace: default}\n"
+                       "spec: {action: CUSTOM, provider: {credentialName: users}, rules: [{}]}\n"));
+    apply(m, TEXT(m,
+                  "apiVersion: weft/v1\nkind: Credential\nmetadata: {name: users, namespace: "
+                  "default}\nspec: {users: [{name: u%u, passwordHash: '$2b$05$%053d'}]}\n",
+                  is[USERS], 0));
+}
+
+static void add_sites(struct mesh *m)
+{
+    const unsigned *is = m->is;
+
+    add_guards(m, "edge", is[GATEWAY_ACCESS], is[GATEWAY_LIMIT]);
+    apply(m, TEXT(m,
+                  NETWORKING "Gateway\nmetadata: {name: g3, namespace: default}\nspec:\n"
+                             "  selector: {app: edge}\n  servers:\n"
+                             "  - {port: {number: 443, name: a, protocol: HTTPS}, hosts: "
+                             "['*.example.com'], tls: {mode: SIMPLE, credentialName: site, "
+                             "minProtocolVersion: TLSV1_%u}}\n",
+                  2 + is[SERVER] % 2));
+    if (is[OTHER_SERVER] > 0)
+        apply(m, TEXT(m,
+                      NETWORKING "Gateway\nmetadata: {name: g4, namespace: default}\nspec:\n"
+                                 "  selector: {app: edge}\n  servers:\n"
+                                 "  - {port: {number: 443, name: b, protocol: HTTPS}, hosts: "
+                                 "['%s/nowhere.example.com'], tls: {mode: ISTIO_MUTUAL}}\n",
+                      is[OTHER_SERVER] == 1 ? "*" : "shop"));
+    apply(m, TEXT(m,
+                  "apiVersion: weft/v1\nkind: Credential\nmetadata: {name: site, namespace: "
+                  "default}\nspec: {certificate: \"-----BEGIN CERTIFICATE-----\\nA%u\\n-----END "
+                  "CERTIFICATE-----\", privateKey: \"-----BEGIN PRIVATE KEY-----\\nA\\n-----END "
+                  "PRIVATE KEY-----\"}\n",
+                  is[CERTIFICATE]));
+}
+
+static void digest_services(struct mesh *m)
+{
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX / 2);
+    for (size_t i = 0; i < m->w.c.service_count; i++) {
+        buf_clear(&text);
+        catalog_write_service(m->w.c.services[i], &text);
+        m->w.c.services[i]->digest = digest_of(m, buf_str(&text));
+    }
+    buf_done(&text);
+}
+
 static void mesh_init(struct mesh *m, const unsigned *is, bool has_fixed_digests)
 {
     *m = (struct mesh){.is = is, .has_fixed_digests = has_fixed_digests};
@@ -230,13 +366,18 @@ static void mesh_init(struct mesh *m, const unsigned *is, bool has_fixed_digests
     m->w.self.host_id = TEXT(m, "H%u", is[HOST_ID]);
     m->w.self.locality = TEXT(m, "r%u/z", is[LOCALITY]);
     m->w.self.network = TEXT(m, "n%u", is[NETWORK]);
-    (void)world_local(&m->w, is[CALLER_NS] == 2 ? "shop" : "default", "own", 8080, "http",
-                      TEXT(m, "tier=t%u", is[CALLER_LABEL]).p);
+    (void)world_local(&m->w, is[CALLER_NS] == 2 ? "shop" : "default", "served",
+                      (uint16_t)(9000 + is[OWN_PORT]), "http",
+                      TEXT(m, "app=served,tier=t%u", is[CALLER_LABEL]).p);
     (void)world_local(&m->w, "default", "edge", 0, "",
                       TEXT(m, "app=edge,tier=t%u", is[GATEWAY_LABEL]).p);
     add_services(m);
     add_routes(m);
     add_policies(m);
+    add_connections(m);
+    add_served(m);
+    add_sites(m);
+    digest_services(m);
 }
 
 /* With its warnings. */
@@ -254,6 +395,7 @@ static struct snapshot *compile_to(const unsigned *is, bool has_fixed_digests,
     for (const struct finding *f = m.w.f.first; f; f = f->next)
         finding_print(f, text);
     map_done(&m.names);
+    map_done(&m.issuers);
     world_done(&m.w);
     return s;
 }
@@ -283,7 +425,7 @@ TEST(after_a_change_of_any_input_a_snapshot_equals_one_made_alone)
     buf_init(&after, SIZE_MAX / 2);
     buf_init(&alone, SIZE_MAX / 2);
     last = compile_to(is, false, NULL, &before);
-    for (unsigned step = 0; step < 40 * INPUTS; step++) {
+    for (unsigned step = 0; step < 25 * INPUTS; step++) {
         unsigned i = (unsigned)(random_next(&seed) % INPUTS);
         struct snapshot *next;
 

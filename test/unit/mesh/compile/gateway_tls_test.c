@@ -1,6 +1,7 @@
 /* Gateways by server name: which server a ClientHello belongs to, and what `tls` rules do with it. */
 #include "mesh/base/map.h"
 #include "proxy/auth/authorize.h"
+#include "mesh/compile/reuse.h"
 #include "test/unit/fixtures/compile_world.h"
 
 #define FILES "serverCertificate: /c, privateKey: /k"
@@ -121,15 +122,13 @@ TEST(a_host_depends_only_on_the_gateways_that_its_rules_name)
     world_compile(&w);
     CHECK_INT(plain_host(&w)->route_count, 0);
     gateway(&w, "two", 2, PLAIN("y.test"));
-    for (size_t i = 0; i < w.c.object_count; i++) /* the fixture leaves digests out */
-        w.c.objects[i]->digest = i + 1;
     world_compile(&w);
     CHECK_TEXT(world_vhost_text(&w, world_gate(&w, "gateway_0.0.0.0:80")->http, "x.test"),
                "80||a.default");
-    inputs = plain_host(&w)->part.inputs;
+    inputs = reuse_digest(&plain_host(&w)->part);
     gateway(&w, "three", 3, PLAIN("z.test"));
     world_compile(&w);
-    CHECK(inputs != 0 && plain_host(&w)->part.inputs == inputs);
+    CHECK(inputs != 0 && reuse_digest(&plain_host(&w)->part) == inputs);
     world_done(&w);
 }
 

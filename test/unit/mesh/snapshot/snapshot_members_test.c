@@ -17,8 +17,7 @@ static const struct {
     {"endpoint_set", "ring"},    /* made of the endpoints */
     {"cluster", "part"},
     {"vhost", "part"},
-    {"vhost", "has_filters"}, /* says that it is sealed */
-    {"vhost", "index"},       /* made of the routes */
+    {"vhost", "index"}, /* made of the routes */
     {"listener", "part"},
     {"listener", "filters"}, /* made of `limits`, `tokens`, `policies` and `extensions` */
     {"listener", "common"},  /* holds what `tokens` and `policies` point to */
