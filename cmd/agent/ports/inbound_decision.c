@@ -8,11 +8,10 @@
 
 static bool refuses_callers(const struct inbound_facts *f, const struct local_service *s)
 {
-    for (size_t i = 0; i < f->listener_count; i++) {
-        const struct listener *l = f->listeners[i];
+    const struct multimap_list listeners = multimap_get(f->inbound_by_service, s->key);
 
-        if (l->kind == LISTENER_INBOUND && str_eq(l->service, s->key) &&
-            guarded_by_listener(f->catalog, f->self, l))
+    for (size_t i = 0; i < listeners.count; i++) {
+        if (guarded_by_listener(f->catalog, f->self, listeners.items[i]))
             return true;
     }
     return false;

@@ -16,6 +16,7 @@ struct inbound_facts {
     const struct catalog *catalog;
     struct listener *const *listeners;
     size_t listener_count;
+    const struct multimap *inbound_by_service; /* as in a snapshot; NULL without listeners */
 };
 
 /* What the rules of a service ask of a port that is not captured. */

@@ -19,6 +19,7 @@ static struct inbound_facts facts_of(const struct agent_state *a)
     if (a->snapshot) {
         f.listeners = a->snapshot->listeners;
         f.listener_count = a->snapshot->listener_count;
+        f.inbound_by_service = &a->snapshot->inbound_by_service;
     }
     return f;
 }

@@ -9,11 +9,6 @@ static const char *const guard_words[] = {
 
 /* ---- the list ---- */
 
-bool port_owner_eq(struct port_owner a, struct port_owner b)
-{
-    return str_eq(a.ns, b.ns) && str_eq(a.name, b.name);
-}
-
 static struct port_owner copy_owner(struct port_owners *o, struct port_owner from)
 {
     return (struct port_owner){arena_str(&o->arena, from.ns), arena_str(&o->arena, from.name)};

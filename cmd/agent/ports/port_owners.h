@@ -71,4 +71,8 @@ void port_owners_follow(struct port_owners *o, const struct written_service *now
 struct owned_port *port_owners_assign(struct port_owners *o, uint16_t port,
                                       struct port_owner owner);
 struct owned_port *port_owners_find(const struct port_owners *o, uint16_t port);
-bool port_owner_eq(struct port_owner a, struct port_owner b);
+/* Inline, because each port is compared with each service. */
+static inline bool port_owner_eq(struct port_owner a, struct port_owner b)
+{
+    return str_eq(a.name, b.name) && str_eq(a.ns, b.ns);
+}

@@ -148,26 +148,20 @@ static bool may_be_strict(const struct agent_state *a, struct str ns)
 /* Is the service served, and would it refuse nobody without STRICT? */
 static bool has_no_policy(const struct agent_state *a, const struct local_service *s)
 {
-    struct str key = STR_NONE;
-    bool is_served = false;
+    struct multimap_list listeners = {0};
 
-    for (size_t i = 0; i < a->self.service_count; i++) {
+    for (size_t i = 0; a->snapshot && i < a->self.service_count; i++) {
         if (has_name(&a->self.services[i], name_of(s)))
-            key = a->self.services[i].key;
+            listeners = multimap_get(&a->snapshot->inbound_by_service, a->self.services[i].key);
     }
-    for (size_t i = 0; a->snapshot && i < a->snapshot->listener_count; i++) {
-        const struct listener *l = a->snapshot->listeners[i];
-        struct listener permissive;
+    for (size_t i = 0; i < listeners.count; i++) {
+        struct listener permissive = *(const struct listener *)listeners.items[i];
 
-        if (l->kind != LISTENER_INBOUND || !str_eq(l->service, key))
-            continue;
-        permissive = *l;
         permissive.mtls = MTLS_PERMISSIVE;
         if (listener_refuses_callers(&permissive))
             return false;
-        is_served = true;
     }
-    return is_served && coverage_status(a->coverage, s) == COVERAGE_KNOWN;
+    return listeners.count > 0 && coverage_status(a->coverage, s) == COVERAGE_KNOWN;
 }
 
 static enum owner_guard guard_of(const struct agent_state *a, const struct local_service *s,

@@ -48,13 +48,17 @@ static void check_row(const struct row *r, size_t index)
                               .excluded_count = 1};
     static const struct catalog no_documents;
     const struct local_set local = {.services = &s, .service_count = 1};
-    const struct inbound_facts f = {&self, &local, &no_documents, listeners,
-                                    r->rules == NO_LISTENER ? 2 : 3};
+    struct multimap by_service = {0};
+    const struct inbound_facts f = {
+        &self, &local, &no_documents, listeners, r->rules == NO_LISTENER ? 2 : 3, &by_service};
     const struct inbound_service service = {&s, r->coverage, r->is_at_sshd, !r->is_remote};
     struct capture_inbound ports[COUNT(listeners) + 2];
-    size_t count = inbound_decide_ports(&f, &service, 1, ports);
     struct buf got;
+    size_t count;
 
+    if (r->rules != NO_LISTENER)
+        multimap_add(&by_service, s.key, &inbound);
+    count = inbound_decide_ports(&f, &service, 1, ports);
     buf_init(&got, 256);
     for (size_t i = 0; i < count; i++)
         buf_printf(&got, "%s%u %s", i > 0 ? ", " : "", ports[i].port, accesses[ports[i].access]);
@@ -62,6 +66,7 @@ static void check_row(const struct row *r, size_t index)
         inbound_decide_exposed(&f, &service, ports, count) != r->is_exposed)
         fail_msg("row %zu: %.*s", index, STR_ARG(buf_str(&got)));
     buf_done(&got);
+    multimap_done(&by_service);
 }
 
 TEST(a_port_is_open_only_if_its_rules_are_known_and_refuse_nobody)
