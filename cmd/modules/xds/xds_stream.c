@@ -44,6 +44,9 @@ struct resource {
     enum sent sent;
     bool is_named; /* not only by the wildcard */
     uint8_t version[VERSION_BYTES];
+    /* The text that was found last: its str_hash(), which is much quicker to make, and its version. */
+    uint64_t found_hash;
+    uint8_t found_version[VERSION_BYTES];
     bool is_looked_up; /* since the last invalidation, if it goes alone */
     /* If a response may leave it out: */
     uint64_t nonce;       /* of its response, until that is answered */
@@ -478,16 +481,27 @@ static struct str text_of(const struct lookup *l, const struct result *x)
     return str_sub(buf_str(&l->text), x->at, x->bytes);
 }
 
+static const uint8_t *version_of(struct resource *r, struct str text)
+{
+    const uint64_t hash = str_hash(text);
+    uint8_t digest[HASH_BYTES];
+
+    if (hash != r->found_hash) {
+        hash_sha256(text, digest);
+        memcpy(r->found_version, digest, sizeof(r->found_version));
+        r->found_hash = hash;
+    }
+    return r->found_version;
+}
+
 static struct result lookup_one(struct xds_stream *s, enum xds_type type, const struct map_entry *e,
                                 struct lookup *l)
 {
     struct result x = {.name = e->key, .resource = e->value, .at = l->text.n};
-    uint8_t digest[HASH_BYTES];
 
     x.found = s->find(s->arg, type, x.name, &l->text);
     x.bytes = l->text.n - x.at;
-    hash_sha256(text_of(l, &x), digest);
-    memcpy(x.version, digest, sizeof(x.version));
+    memcpy(x.version, version_of(x.resource, text_of(l, &x)), sizeof(x.version));
     if (x.found == XDS_FOUND)
         x.is_changed = x.resource->sent != SENT_RESOURCE ||
                        memcmp(x.version, x.resource->version, sizeof(x.version)) != 0;
