@@ -62,6 +62,30 @@ static const struct node *find_endpoints(const struct catalog *c, struct str lab
 
 /* A revision that is no longer kept is long past. Nobody watches a step that a rollback or a revert
  * has brought back. */
+static void add_running(const struct server_state *s, const struct object_meta *m, struct str text,
+                        struct arena *a, struct running **first)
+{
+    const struct str kind = str_from(m->kind->name);
+    struct running r = {.next = *first};
+    struct revision_entry e;
+    struct err ignored;
+
+    if (!route_form_of(kind))
+        return;
+    r.annotation = weights_parse(arena_str(a, text), a);
+    r.route = revision_get(s->revisions, kind, m->ns, m->name);
+    if (!r.annotation || !r.route)
+        return;
+    if (revision_find(s->revisions, r.route->revision, a, &e, &ignored) == 0 &&
+        !str_eq(e.action, STR("rollback")))
+        r.deadline_ms =
+            e.at_ms + (int64_t)MIN(node_uint(r.annotation, "seconds"), SECONDS_MAX) * 1000;
+    r.why_kept = weights_why_kept(
+        r.annotation,
+        find_endpoints(publish_catalog(s->publish), node_text(r.annotation, "service"), a), a);
+    *first = arena_copy(a, &r, sizeof(r));
+}
+
 static struct running *find_running(const struct server_state *s, struct arena *a)
 {
     size_t count;
@@ -69,28 +93,10 @@ static struct running *find_running(const struct server_state *s, struct arena *
     struct running *first = NULL;
 
     for (size_t i = 0; i < count; i++) {
-        const struct object_meta *m = &all[i]->meta;
-        const struct str kind = str_from(m->kind->name),
-                         text = labels_get(&m->annotations, STR(ROLLOUT_ANNOTATION));
-        struct running r = {.next = first};
-        struct revision_entry e;
-        struct err ignored;
+        const struct str text = labels_get(&all[i]->meta.annotations, STR(ROLLOUT_ANNOTATION));
 
-        if (text.n == 0 || !route_form_of(kind))
-            continue;
-        r.annotation = weights_parse(arena_str(a, text), a);
-        r.route = revision_get(s->revisions, kind, m->ns, m->name);
-        if (!r.annotation || !r.route)
-            continue;
-        if (revision_find(s->revisions, r.route->revision, a, &e, &ignored) == 0 &&
-            !str_eq(e.action, STR("rollback")))
-            r.deadline_ms =
-                e.at_ms + (int64_t)MIN(node_uint(r.annotation, "seconds"), SECONDS_MAX) * 1000;
-        r.why_kept = weights_why_kept(
-            r.annotation,
-            find_endpoints(publish_catalog(s->publish), node_text(r.annotation, "service"), a), a);
-        first = ARENA_NEW(a, struct running);
-        *first = r;
+        if (text.n > 0)
+            add_running(s, &all[i]->meta, text, a, &first);
     }
     return first;
 }
