@@ -76,10 +76,12 @@ void catalog_view_reserve(const struct catalog *all, const struct viewer *v,
  * (model_caller, scope.h) bounds which services and VirtualServices there are for them; what rules
  * and gateways send to, and the host's own services, come all the same. */
 void catalog_view(const struct catalog *all, const struct viewer *v, struct resources *out);
-/* The same for one of many agents, sharing with the others what is alike. `out` is empty. */
-struct view_cache;
+/* The same for one of many agents, sharing with the others what is alike. `view` is empty, or is brought up to date.
+ * `change` may be NULL (mesh/view/view_update.h). */
 struct view;
-void catalog_share_view(const struct catalog *all, const struct viewer *v, struct view_cache *cache, struct view *out);
+struct view_change;
+void catalog_share_view(const struct catalog *all, const struct viewer *v, struct view_cache *cache, struct view *view,
+                        struct view_change *change);
 
 /* What catalog_read makes of that, for an agent that has the whole mesh itself. `out` (after catalog_init) points into `all` and its
  * objects. */

@@ -27,6 +27,12 @@ void resource_sum_remove(struct resource_sum *s, const struct resource *one)
         s->words[i] -= word_of(one, i);
 }
 
+void resource_sum_join(struct resource_sum *s, const struct resource_sum *more)
+{
+    for (size_t i = 0; i < RESOURCE_SUM_WORDS; i++)
+        s->words[i] += more->words[i];
+}
+
 bool resource_sum_equal(const struct resource_sum *a, const struct resource_sum *b)
 {
     return memcmp(a->words, b->words, sizeof(a->words)) == 0;
@@ -38,10 +44,8 @@ void resource_sum_add_all(struct resource_sum *s, const struct resources *all)
 
     for (size_t i = 0; (e = map_each(&all->by_key, &i));)
         resource_sum_add(s, e->value);
-    for (size_t t = 0; all->known && t < SERVICE_TABLE_PARTS; t++) {
-        for (size_t i = 0; i < RESOURCE_SUM_WORDS; i++)
-            s->words[i] += all->known->sums[t].words[i];
-    }
+    for (size_t t = 0; all->known && t < SERVICE_TABLE_PARTS; t++)
+        resource_sum_join(s, &all->known->sums[t]);
 }
 
 void resource_sum_print(const struct resource_sum *s, char out[RESOURCE_SUM_HEX])

@@ -17,6 +17,7 @@ struct resource_sum {
 
 void resource_sum_add(struct resource_sum *s, const struct resource *one);
 void resource_sum_remove(struct resource_sum *s, const struct resource *one);
+void resource_sum_join(struct resource_sum *s, const struct resource_sum *more);
 bool resource_sum_equal(const struct resource_sum *a, const struct resource_sum *b);
 void resource_sum_add_all(struct resource_sum *s, const struct resources *all);
 void resource_sum_print(const struct resource_sum *s, char out[RESOURCE_SUM_HEX]);

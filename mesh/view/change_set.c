@@ -126,10 +126,16 @@ static void replace_names(struct multimap *readers, struct view_reader *r, struc
 void view_reader_set(struct multimap *readers, struct view_reader *r,
                      const struct view_names *names, bool wants_anything)
 {
-    struct view_names now = {mem_array(names->count + 2, sizeof(uint32_t)), names->count,
-                             names->count + 2};
+    const uint64_t digest =
+        str_hash((struct str){(const char *)names->items, names->count * sizeof(uint32_t)}) +
+        wants_anything;
+    struct view_names now = {.count = names->count, .cap = names->count + 2};
     size_t count = 1;
 
+    if (r->names.count > 0 && r->digest == digest)
+        return;
+    r->digest = digest;
+    now.items = mem_array(now.cap, sizeof(uint32_t));
     if (names->count)
         memcpy(now.items, names->items, names->count * sizeof(uint32_t));
     view_names_add(&now, VIEW_EVERYBODY, STR_NONE, STR_NONE);
@@ -266,24 +272,19 @@ static void mark_policy(struct change_set *t, const struct catalog *c, const str
         mark_selected(t, c, o, &target->selector.labels);
 }
 
-/* Report whether a VirtualService or one of its matches names a gateway. */
-static bool names_gateways(const struct virtual_service *vs)
+static void mark_routes(struct change_set *t, const struct catalog *c, const struct object *o)
 {
-    bool names = vs->gateways_count > 0;
+    const struct virtual_service *vs = o->spec;
+    struct map gateways = {0};
+    const struct map_entry *e;
 
-    for (size_t i = 0; i < vs->http_count; i++) {
-        for (size_t k = 0; k < vs->http[i].match_count; k++)
-            names |= vs->http[i].match[k].gateways_count > 0;
-    }
-    for (size_t i = 0; i < vs->tcp_count; i++) {
-        for (size_t k = 0; k < vs->tcp[i].match_count; k++)
-            names |= vs->tcp[i].match[k].gateways_count > 0;
-    }
-    for (size_t i = 0; i < vs->tls_count; i++) {
-        for (size_t k = 0; k < vs->tls[i].match_count; k++)
-            names |= vs->tls[i].match[k].gateways_count > 0;
-    }
-    return names;
+    change_set_add(t, VIEW_OBJECT, o->meta.ns, o->meta.name);
+    view_gateways_of(o, &gateways);
+    for (size_t i = 0; (e = map_each(&gateways, &i));)
+        change_set_add(t, VIEW_BOUND, e->key, STR_NONE);
+    map_done(&gateways);
+    for (size_t i = 0; i < vs->hosts_count; i++)
+        mark_host(t, vs->hosts[i], o->meta.ns, c->domain);
 }
 
 bool change_set_is_rule(const struct object *o)
@@ -351,7 +352,7 @@ static void mark_selector(struct change_set *t, const struct catalog *c, const s
     if (!selectors_is_listed(labels) || !(selectors_may_restrict(o) || defines_services(o)))
         return;
     if (labels_have_key(labels, STR("app")))
-        change_set_add(t, VIEW_LABEL, STR("app"), labels_get(labels, STR("app")));
+        change_set_add(t, VIEW_SELECTORS, labels_get(labels, STR("app")), STR_NONE);
     else if (defines_services(o))
         change_set_add(t, VIEW_NAMESPACE, o->meta.ns, STR_NONE);
     else
@@ -392,12 +393,13 @@ static bool may_be_in_reserve(const struct object *o)
 {
     if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
         return virtual_service_is_for_mesh(o->spec);
-    return catalog_policy_target(o) ? refusals_are_in(o) : o->meta.kind->id != KIND_CREDENTIAL;
+    if (catalog_policy_target(o))
+        return refusals_are_in(o);
+    return o->meta.kind->id != KIND_CREDENTIAL && o->meta.kind->id != KIND_GATEWAY;
 }
 
 static void mark_object(struct change_set *t, const struct catalog *c, const struct object *o)
 {
-    const struct virtual_service *vs = o->spec;
     const struct policy_target *target = catalog_policy_target(o);
 
     t->affects_reserves |= may_be_in_reserve(o);
@@ -418,6 +420,7 @@ static void mark_object(struct change_set *t, const struct catalog *c, const str
         mark_selected(t, c, o, s ? &s->labels : NULL);
     } else if (o->meta.kind->id == KIND_GATEWAY) {
         change_set_add(t, VIEW_GATEWAYS, STR_NONE, STR_NONE);
+        change_set_add(t, VIEW_OBJECT, o->meta.ns, o->meta.name);
     } else if (target) {
         mark_policy(t, c, o, target);
     } else if (o->meta.kind->id == KIND_DESTINATION_RULE) {
@@ -425,11 +428,7 @@ static void mark_object(struct change_set *t, const struct catalog *c, const str
     } else if (o->meta.kind->id == KIND_CREDENTIAL || o->meta.kind->id == KIND_WORKLOAD_GROUP) {
         change_set_add(t, VIEW_OBJECT, o->meta.ns, o->meta.name);
     } else if (o->meta.kind->id == KIND_VIRTUAL_SERVICE) {
-        change_set_add(t, VIEW_OBJECT, o->meta.ns, o->meta.name);
-        if (names_gateways(vs))
-            change_set_add(t, VIEW_GATEWAYS, STR_NONE, STR_NONE);
-        for (size_t i = 0; i < vs->hosts_count; i++)
-            mark_host(t, vs->hosts[i], o->meta.ns, c->domain);
+        mark_routes(t, c, o);
     }
 }
 

@@ -19,7 +19,9 @@ enum view_name {
     VIEW_LABEL,      /* KEY, VALUE of a workload: policies that select it */
     VIEW_REFUSALS,   /* NAMESPACE of policies that refuse by identity */
     VIEW_HOST_CLASS, /* the shared view of a host class (view_cache.h) */
-    VIEW_GATEWAYS,   /* Gateways, and the rules that are bound to one */
+    VIEW_GATEWAYS,   /* any Gateway */
+    VIEW_BOUND,      /* NAMESPACE/NAME of a Gateway: the rules that are bound to it */
+    VIEW_SELECTORS,  /* the value of `app` in selectors that are listed (selectors.h) */
     VIEW_SERVICES,   /* any service, for views that search all of them */
     VIEW_SITES,      /* a completed host name: the sites that lead to it */
     VIEW_ANYTHING,   /* for readers that every change affects */
@@ -54,6 +56,7 @@ bool change_set_is_empty(const struct change_set *t);
 /* The holder of a view. Readers are indexed by their names, in a struct multimap of their own. */
 struct view_reader {
     struct view_names names; /* its keys in the index: sorted, without duplicates */
+    uint64_t digest;         /* of what it was last set to */
 };
 
 void view_reader_set(struct multimap *readers, struct view_reader *r,

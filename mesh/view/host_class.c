@@ -6,6 +6,7 @@
 #include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "mesh/catalog/declared_networks.h"
 #include "mesh/catalog/gateway_identities.h"
 #include "mesh/catalog/parts.h"
@@ -22,7 +23,6 @@ void view_begin(struct view_builder *x)
     x->to.cache = x->cache;
     x->to.arena = &x->arena;
     arena_init(&x->arena);
-    map_init(&x->wanted);
     map_init(&x->providers);
     buf_init(&x->to.text, LIMIT_RESOURCE_BYTES);
 }
@@ -31,7 +31,6 @@ void view_end(struct view_builder *x)
 {
     buf_done(&x->to.text);
     map_done(&x->providers);
-    map_done(&x->wanted);
     arena_done(&x->arena);
 }
 
@@ -182,6 +181,7 @@ static struct host_class *new_host_class(struct view_builder *x, struct str key)
     for (size_t i = 0; i < x->namespace_count; i++)
         names[i] = arena_str(arena, x->namespaces[i]);
     a->key = arena_str(arena, key);
+    a->serial = random_u64();
     a->network = arena_str(arena, x->to.network);
     a->wants_listings = x->wants_listings;
     a->namespaces = names;
@@ -194,11 +194,9 @@ static void fill(struct view_builder *x, struct host_class *a)
 {
     struct multimap_list rules =
         view_cache_documents(x->cache, LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE);
-    struct resources *own = x->to.set;
     struct resource_list all = {0};
 
     x->scope = &a->scope;
-    x->to.set = NULL;
     x->to.list = &all;
     view_put_mesh(&x->to,
                   gateway_identities_for(x->all, x->namespaces, x->namespace_count, &x->arena));
@@ -207,7 +205,6 @@ static void fill(struct view_builder *x, struct host_class *a)
     for (size_t i = 0; i < x->all->service_count; i++)
         host_class_put_service(x, x->all->services[i]);
     x->to.list = NULL;
-    x->to.set = own;
     for (size_t i = 0; i < rules.count; i++) {
         if (host_class_has_rule(x, rules.items[i]))
             host_class_add_rule(a, rules.items[i]);
@@ -230,8 +227,6 @@ struct host_class *host_class_find(struct view_builder *x)
     x->wants_listings = x->v->wants_listings;
     find_namespaces(x);
     key = key_of(x, &caller);
-    if (x->names)
-        view_names_add(x->names, VIEW_HOST_CLASS, key, STR_NONE);
     a = map_get(&x->cache->host_classes, key);
     if (!a) {
         a = new_host_class(x, key);

@@ -172,6 +172,7 @@ static void replace(struct live_catalog *c, struct catalog *part, const struct m
         }
     }
     arena_join(&c->catalog.arena, &part->arena);
+    touched->affects_reserves |= count > 0;
     view_cache_update_services(c->views, &c->catalog, changes, count, touched);
 }
 
@@ -279,6 +280,7 @@ bool live_catalog_update(struct live_catalog *c, const struct catalog_input *in,
             change_set_hasten(touched);
         /* view_cache_renew finds only what registrations change */
         touched->all |= has_documents && !done;
+        view_cache_note_change(c->views, touched);
     }
     arena_done(&a);
     return done;

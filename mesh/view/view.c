@@ -1,5 +1,5 @@
 /* Select what one agent may see of the mesh. Every name that is looked up is recorded
- * (change_set.h).
+ * (change_set.h), and the view is made in pieces (view_update.h).
  */
 #include "mesh/base/concat.h"
 #include "mesh/catalog/entitlement.h"
@@ -21,10 +21,42 @@
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/view/view_parts.h"
 
+/* The comments say what the index and the key are. */
+enum piece_kind {
+    PIECE_OWN_SERVICE, /* its place among the host's */
+    PIECE_GATEWAYS,    /* likewise */
+    PIECE_GATEWAY,     /* likewise; NAMESPACE/NAME */
+    PIECE_ROUTES,      /* has_sites; NAMESPACE/NAME of a VirtualService */
+    PIECE_CALLED,      /* has_sites; the key of a service */
+    PIECE_SUBSCRIPTION,
+    PIECE_SELECTORS,
+    PIECE_SITES,
+};
+
 void view_record_name(struct view_builder *x, enum view_name kind, struct str a, struct str b)
 {
-    if (x->names)
-        view_names_add(x->names, kind, a, b);
+    view_names_add(&x->to.update->view->lists.names, kind, a, b);
+}
+
+static void want(struct view_builder *x, enum piece_kind kind, size_t index, struct str key)
+{
+    view_update_want(x->to.update, (struct view_piece_id){kind, (unsigned)index, key});
+}
+
+static void want_object(struct view_builder *x, enum piece_kind kind, size_t index,
+                        const struct object *o)
+{
+    want(x, kind, index, CONCAT(&x->arena, o->meta.ns, STR("/"), o->meta.name));
+}
+
+/* The key is "NAMESPACE/FQDN". The service may not exist. */
+static const struct service *find_service(struct view_builder *x, struct str key)
+{
+    struct str fqdn = key, ns;
+
+    if (str_cut(&fqdn, '/', &ns))
+        view_record_name(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
+    return map_get(&x->all->by_service, key);
 }
 
 static const struct object *find_object(struct view_builder *x, enum kind_id kind, struct str ns,
@@ -32,6 +64,15 @@ static const struct object *find_object(struct view_builder *x, enum kind_id kin
 {
     view_record_name(x, VIEW_OBJECT, ns, name);
     return catalog_object(x->all, kind, ns, name);
+}
+
+/* The key is "NAMESPACE/NAME". */
+static const struct object *find_object_at(struct view_builder *x, enum kind_id kind,
+                                           struct str key)
+{
+    struct str ns;
+
+    return str_cut(&key, '/', &ns) ? find_object(x, kind, ns, key) : NULL;
 }
 
 /* Include the services with this host name. A rule's destinations are reachable even if callers do
@@ -48,9 +89,9 @@ static void want_host(struct view_builder *x, struct str host, struct str ns)
 
         if (o)
             view_put_object(&x->to, o);
-        if (!view_sees(x, s) || map_get(&x->wanted, s->key))
+        if (!view_sees(x, s))
             continue;
-        map_put(&x->wanted, s->key, x);
+        want(x, PIECE_CALLED, x->has_sites, s->key);
         view_put_service(&x->to, s);
     }
 }
@@ -90,10 +131,14 @@ static void want_delegate(struct view_builder *x, const struct object *root,
     want_routes(x, o);
 }
 
-static void want_destinations(struct view_builder *x, const struct object *o)
+/* Include a VirtualService, if there is one, and its destinations. */
+static void put_routes(struct view_builder *x, const struct object *o)
 {
-    const struct virtual_service *vs = o->spec;
+    const struct virtual_service *vs = o ? o->spec : NULL;
 
+    if (!o)
+        return;
+    view_put_object(&x->to, o);
     want_routes(x, o);
     for (size_t i = 0; i < vs->http_count; i++) {
         if (vs->http[i].delegate)
@@ -204,76 +249,25 @@ static bool put_borrowed_rules(struct view_builder *x, const struct service *s)
 }
 
 /* Include the endpoints and rules of a service. This may add further services. */
-static void put_service_rules(struct view_builder *x, const struct service *s)
+static void put_called(struct view_builder *x, const struct service *s)
 {
-    struct concerned c =
-        catalog_rules_of(x->all, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain));
     const struct object *o;
+    struct concerned c;
     bool has_own_tls;
 
-    if (service_is_only_listed(s)) /* the host does not get it, and would not be told of its end */
+    /* The host does not get one that is only listed, and would not be told of its end. */
+    if (!s || service_is_only_listed(s))
         return;
+    c = catalog_rules_of(x->all, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain));
     view_put_endpoints(&x->to, s);
     has_own_tls = put_destination_rules(x, s->fqdn);
     has_own_tls |= put_borrowed_rules(x, s);
     view_put_refusals(x, s, has_own_tls);
     while ((o = catalog_next_rule(&c))) {
-        if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || !view_is_exported(x, o) ||
-            !view_imports(x, o) || !virtual_service_is_for_mesh(o->spec))
-            continue;
-        view_put_object(&x->to, o);
-        want_destinations(x, o);
+        if (o->meta.kind->id == KIND_VIRTUAL_SERVICE && view_is_exported(x, o) &&
+            view_imports(x, o) && virtual_service_is_for_mesh(o->spec))
+            put_routes(x, o);
     }
-}
-
-/* A VirtualService in the list of those that name one Gateway. */
-struct binding {
-    const struct object *rule;
-    struct binding *next;
-};
-
-static void bind_names(struct view_builder *x, struct map *bindings, const struct object *o,
-                       const struct str *list, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        struct str gateway = model_gateway_ref(&x->arena, list[i], o->meta.ns);
-        struct binding *first = map_get(bindings, gateway), *b;
-
-        if (first && first->rule == o)
-            continue;
-        b = ARENA_NEW(&x->arena, struct binding);
-        *b = (struct binding){.rule = o, .next = first};
-        map_put(bindings, gateway, b);
-    }
-}
-
-static void bind_l4(struct view_builder *x, struct map *bindings, const struct object *o,
-                    const struct l4_rule *rules, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        for (size_t k = 0; k < rules[i].match_count; k++) {
-            const struct l4_match *m = &rules[i].match[k];
-
-            bind_names(x, bindings, o, m->gateways, m->gateways_count);
-        }
-    }
-}
-
-/* Put a VirtualService at the front of the list of every Gateway that it names. */
-static void bind_rule(struct view_builder *x, struct map *bindings, const struct object *o)
-{
-    const struct virtual_service *vs = o->spec;
-
-    bind_names(x, bindings, o, vs->gateways, vs->gateways_count);
-    for (size_t i = 0; i < vs->http_count; i++) {
-        for (size_t k = 0; k < vs->http[i].match_count; k++) {
-            const struct http_rule_match *m = &vs->http[i].match[k];
-
-            bind_names(x, bindings, o, m->gateways, m->gateways_count);
-        }
-    }
-    bind_l4(x, bindings, o, vs->tcp, vs->tcp_count);
-    bind_l4(x, bindings, o, vs->tls, vs->tls_count);
 }
 
 static void put_server_credentials(struct view_builder *x, const struct server_tls *t,
@@ -309,50 +303,61 @@ static void want_passed(struct view_builder *x, const struct object *gateway,
     for (size_t i = 0; i < x->all->service_count; i++) {
         const struct service *s = x->all->services[i];
 
-        if (!catalog_passes(gateway, server, s) || !view_sees(x, s) || map_get(&x->wanted, s->key))
+        if (!catalog_passes(gateway, server, s) || !view_sees(x, s))
             continue;
-        /* its subsets are passed, too */
-        view_record_name(x, VIEW_HOST, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain),
-                         STR_NONE);
-        map_put(&x->wanted, s->key, x);
+        want(x, PIECE_CALLED, false, s->key); /* its subsets are passed, too */
         view_put_service(&x->to, s);
     }
 }
 
-static void put_gateways(struct view_builder *x, const struct local_service *svc)
+static bool is_bound(const struct object *o, struct str gateway)
 {
-    struct multimap_list gateways =
+    struct map gateways = {0};
+    bool is;
+
+    if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
+        view_gateways_of(o, &gateways);
+    is = map_get(&gateways, gateway) != NULL;
+    map_done(&gateways);
+    return is;
+}
+
+static void put_gateway(struct view_builder *x, const struct local_service *svc, struct str key)
+{
+    const struct object *gw = find_object_at(x, KIND_GATEWAY, key);
+    const struct gateway *g = gw ? gw->spec : NULL;
+    const struct multimap_list rules =
+        view_cache_documents(x->cache, LIST_BOUND, STR_NONE, key, STR_NONE);
+
+    if (!gw)
+        return;
+    view_put_object(&x->to, gw);
+    put_credentials(x, g, svc->ns);
+    for (size_t i = 0; i < g->servers_count; i++)
+        want_passed(x, gw, &g->servers[i]);
+    view_record_name(x, VIEW_BOUND, key, STR_NONE);
+    for (size_t i = 0; i < rules.count; i++) {
+        const struct object *o = rules.items[i];
+
+        if (is_bound(o, key) && view_is_exported(x, o))
+            want_object(x, PIECE_ROUTES, site_virtual_service(o) != NULL, o);
+    }
+}
+
+static void want_gateways(struct view_builder *x, size_t service)
+{
+    const struct local_service *svc = &x->v->services[service];
+    const struct multimap_list gateways =
         view_cache_documents(x->cache, LIST_GATEWAYS, STR_NONE, STR_NONE, STR_NONE);
-    struct multimap_list rules =
-        view_cache_documents(x->cache, LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE);
-    struct map bindings; /* "ns/name" of a Gateway -> struct binding * */
 
     view_record_name(x, VIEW_GATEWAYS, STR_NONE, STR_NONE);
-    map_init(&bindings);
-    for (size_t i = rules.count; i > 0; i--)
-        bind_rule(x, &bindings, rules.items[i - 1]);
     for (size_t i = 0; i < gateways.count; i++) {
         const struct object *gw = gateways.items[i];
         const struct labels *selector = &((const struct gateway *)gw->spec)->selector;
-        struct str name;
 
-        if (!gateway_reaches(gw, svc->ns) ||
-            !entitlement_selects_gateway(svc, gw->meta.ns, selector))
-            continue;
-        name = CONCAT(&x->arena, gw->meta.ns, STR("/"), gw->meta.name);
-        view_put_object(&x->to, gw);
-        put_credentials(x, gw->spec, svc->ns);
-        for (size_t k = 0; k < ((const struct gateway *)gw->spec)->servers_count; k++)
-            want_passed(x, gw, &((const struct gateway *)gw->spec)->servers[k]);
-        for (const struct binding *b = map_get(&bindings, name); b; b = b->next) {
-            if (!view_is_exported(x, b->rule))
-                continue;
-            x->has_sites |= site_virtual_service(b->rule) != NULL;
-            view_put_object(&x->to, b->rule);
-            want_destinations(x, b->rule);
-        }
+        if (gateway_reaches(gw, svc->ns) && entitlement_selects_gateway(svc, gw->meta.ns, selector))
+            want_object(x, PIECE_GATEWAY, service, gw);
     }
-    map_done(&bindings);
 }
 
 /* Return the host's services one by one, beginning with the one that a policy was found by. */
@@ -411,19 +416,22 @@ static void use_providers(struct map *used, const struct provider_ref *refs, siz
         map_put(used, refs[i].name, used);
 }
 
-void view_add_providers(struct map *used, const struct object *o)
+bool view_add_providers(struct map *used, const struct object *o)
 {
     const struct authorization_policy *p = o->spec;
     const struct telemetry *t = o->spec;
 
-    if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->provider && p->provider->name.n > 0)
+    if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->provider && p->provider->name.n > 0) {
         map_put(used, p->provider->name, used);
+        return true;
+    }
     if (o->meta.kind->id != KIND_TELEMETRY)
-        return;
+        return false;
     for (size_t i = 0; i < t->tracing_count; i++)
         use_providers(used, t->tracing[i].providers, t->tracing[i].providers_count);
     for (size_t i = 0; i < t->access_logging_count; i++)
         use_providers(used, t->access_logging[i].providers, t->access_logging[i].providers_count);
+    return true;
 }
 
 /* Call this after the policies, which say which providers the host uses. */
@@ -461,10 +469,9 @@ static void want_sharers(struct view_builder *x, const struct object *o)
 
     for (size_t k = 0; rate_limit_is_shared(r) && k < x->v->service_count; k++) {
         const struct local_service *own = &x->v->services[k];
-        const struct service *s = map_get(&x->all->by_service, own->key);
 
-        if (s && catalog_is_for(x->all, o->meta.ns, &r->target, own))
-            map_put(&x->wanted, s->key, x);
+        if (catalog_is_for(x->all, o->meta.ns, &r->target, own))
+            want(x, PIECE_CALLED, false, own->key);
     }
 }
 
@@ -479,7 +486,8 @@ static void put_policy(struct view_builder *x, const struct object *o,
 
     if (gets_secrets) {
         view_put_object(&x->to, o);
-        view_add_providers(&x->providers, o);
+        if (view_add_providers(&x->providers, o))
+            view_update_forbid(x->to.update);
     } else {
         view_put_without_secrets(&x->to, o);
     }
@@ -493,18 +501,6 @@ static void put_policy(struct view_builder *x, const struct object *o,
         view_record_name(x, VIEW_OBJECT, o->meta.ns, t->name);
         if (to)
             view_put_object(&x->to, to);
-    }
-}
-
-static void record_workloads(struct view_builder *x)
-{
-    for (size_t i = 0; i < x->namespace_count; i++)
-        view_record_name(x, VIEW_NAMESPACE, x->namespaces[i], STR_NONE);
-    for (size_t i = 0; i < x->v->service_count; i++) {
-        const struct labels *labels = &x->v->services[i].labels;
-
-        for (size_t k = 0; k < labels->count; k++)
-            view_record_name(x, VIEW_LABEL, labels->items[k].key, labels->items[k].value);
     }
 }
 
@@ -527,6 +523,7 @@ static void put_policies_of(struct view_builder *x, struct multimap_list list)
 
 static void put_attached(struct view_builder *x, struct str ns, struct str target)
 {
+    view_record_name(x, VIEW_OBJECT, ns, target);
     put_policies_of(x, view_cache_documents(x->cache, LIST_TARGET, ns, target, STR_NONE));
 }
 
@@ -549,38 +546,41 @@ static void put_guards(struct view_builder *x, const struct local_service *s)
     }
 }
 
-/* Policies that target a Service or ServiceEntry are included with that document. */
-static void put_policies(struct view_builder *x)
+static void put_namespace_policies(struct view_builder *x)
 {
-    struct str root = x->all->root_namespace;
+    const struct str root = x->all->root_namespace;
 
-    record_workloads(x);
     put_policies_of(x, view_cache_documents(x->cache, LIST_NAMESPACE, root, STR_NONE, STR_NONE));
-    for (size_t i = 0; i < x->namespace_count; i++)
+    for (size_t i = 0; i < x->namespace_count; i++) {
+        view_record_name(x, VIEW_NAMESPACE, x->namespaces[i], STR_NONE);
         put_policies_of(x, view_cache_documents(x->cache, LIST_NAMESPACE, x->namespaces[i],
                                                 STR_NONE, STR_NONE));
-    for (size_t i = 0; i < x->v->service_count; i++) {
-        const struct local_service *s = &x->v->services[i];
+    }
+}
 
-        x->current_service = i;
-        put_attached(x, s->ns,
-                     s->is_gateway ? labels_get(&s->labels, STR(GATEWAY_NAME_LABEL)) : s->name);
-        if (s->port == 0)
-            put_guards(x, s);
-        for (size_t k = 0; k < s->labels.count; k++) {
-            const struct label *l = &s->labels.items[k];
+/* Policies that target a Service or ServiceEntry are included with that document. */
+static void put_service_policies(struct view_builder *x, const struct local_service *s)
+{
+    const struct str root = x->all->root_namespace;
 
-            put_policies_of(x, view_cache_documents(x->cache, LIST_LABEL, s->ns, l->key, l->value));
-            put_policies_of(x, view_cache_documents(x->cache, LIST_LABEL, root, l->key, l->value));
-        }
+    view_record_name(x, VIEW_NAMESPACE, s->ns, STR_NONE);
+    put_attached(x, s->ns,
+                 s->is_gateway ? labels_get(&s->labels, STR(GATEWAY_NAME_LABEL)) : s->name);
+    if (s->port == 0)
+        put_guards(x, s);
+    for (size_t k = 0; k < s->labels.count; k++) {
+        const struct label *l = &s->labels.items[k];
+
+        view_record_name(x, VIEW_LABEL, l->key, l->value);
+        put_policies_of(x, view_cache_documents(x->cache, LIST_LABEL, s->ns, l->key, l->value));
+        put_policies_of(x, view_cache_documents(x->cache, LIST_LABEL, root, l->key, l->value));
     }
 }
 
 static void put_offered(struct view_builder *x, struct str ns, struct str fqdn)
 {
-    const struct service *s = map_get(&x->all->by_service, model_service_key(&x->arena, ns, fqdn));
+    const struct service *s = find_service(x, model_service_key(&x->arena, ns, fqdn));
 
-    view_record_name(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
     if (s) {
         view_put_service(&x->to, s);
         (void)put_borrowed_rules(x, s); /* as below */
@@ -641,34 +641,61 @@ static void put_sidecars(struct view_builder *x)
 
 /* ---- views ---- */
 
-/* The key is "NAMESPACE/FQDN". The service may not exist yet. */
-static void record_subscription(struct view_builder *x, struct str key)
-{
-    struct str fqdn = key, ns;
-
-    if (str_cut(&fqdn, '/', &ns))
-        view_record_name(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
-}
-
 /* A host subscribes to "WorkloadGroup/NAMESPACE/NAME" to register by that group. No service has
  * such a key. */
-static const struct object *find_group(struct view_builder *x, struct str key)
+static void put_subscription(struct view_builder *x, struct str key)
 {
-    struct str kind, ns;
+    const struct str prefix = STR(GROUP_KEY_PREFIX);
+    const struct service *s = find_service(x, key);
+    const struct object *group = NULL;
 
-    if (!str_cut(&key, '/', &kind) || !str_eq(kind, STR("WorkloadGroup")) ||
-        !str_cut(&key, '/', &ns))
-        return NULL;
-    return find_object(x, KIND_WORKLOAD_GROUP, ns, key);
+    if (!s && str_starts(key, prefix))
+        group = find_object_at(x, KIND_WORKLOAD_GROUP, str_sub(key, prefix.n, key.n));
+    if (group)
+        view_put_object(&x->to, group);
+    if (s && view_sees(x, s) && scope_sees(x->scope, s))
+        want(x, PIECE_CALLED, false, s->key);
 }
 
-/* Entries are visited in insertion order, so services wanted on the way are reached too. */
+static void put_piece(struct view_builder *x, const struct view_piece_id *p)
+{
+    x->has_sites = (p->kind == PIECE_ROUTES || p->kind == PIECE_CALLED) && p->index;
+    switch ((enum piece_kind)p->kind) {
+    case PIECE_OWN_SERVICE:
+        x->current_service = p->index;
+        put_service_policies(x, &x->v->services[p->index]);
+        put_own_service(x, &x->v->services[p->index]);
+        break;
+    case PIECE_GATEWAYS:
+        want_gateways(x, p->index);
+        break;
+    case PIECE_GATEWAY:
+        put_gateway(x, &x->v->services[p->index], p->key);
+        break;
+    case PIECE_ROUTES:
+        put_routes(x, find_object_at(x, KIND_VIRTUAL_SERVICE, p->key));
+        break;
+    case PIECE_CALLED:
+        put_called(x, find_service(x, p->key));
+        break;
+    case PIECE_SUBSCRIPTION:
+        put_subscription(x, p->key);
+        break;
+    case PIECE_SELECTORS:
+        view_put_selectors(x);
+        break;
+    case PIECE_SITES:
+        view_put_sites(x);
+        break;
+    }
+}
+
 static void put_wanted(struct view_builder *x)
 {
-    const struct map_entry *e;
+    const struct view_piece_id *p;
 
-    for (size_t i = 0; (e = map_each(&x->wanted, &i));)
-        put_service_rules(x, map_get(&x->all->by_service, e->key));
+    while ((p = view_update_next(x->to.update)))
+        put_piece(x, p);
 }
 
 static void put_own(struct view_builder *x, const struct host_class *a)
@@ -676,77 +703,82 @@ static void put_own(struct view_builder *x, const struct host_class *a)
     const struct viewer *v = x->v;
     const struct map_entry *e;
 
+    view_record_name(x, VIEW_HOST_CLASS, a->key, STR_NONE);
     put_sidecars(x);
-    put_policies(x);
-    view_put_selectors(x);
-    view_put_sites(x);
-    view_put_networks(&x->to, x->v);
+    put_namespace_policies(x);
+    view_put_networks(&x->to, v);
+    want(x, PIECE_SELECTORS, 0, STR_NONE);
+    want(x, PIECE_SITES, 0, STR_NONE);
     for (size_t i = 0; i < v->service_count; i++) {
+        want(x, PIECE_OWN_SERVICE, i, STR_NONE);
         if (v->services[i].is_gateway)
-            put_gateways(x, &v->services[i]);
-        put_own_service(x, &v->services[i]);
+            want(x, PIECE_GATEWAYS, i, STR_NONE);
     }
-    for (size_t i = 0; i < a->orphan_rule_count; i++) {
-        view_put_object(&x->to, a->orphan_rules[i]);
-        want_destinations(x, a->orphan_rules[i]);
-    }
-    for (size_t i = 0; (e = map_each(v->subscriptions, &i));) {
-        const struct service *s = map_get(&x->all->by_service, e->key);
-        const struct object *group = s ? NULL : find_group(x, e->key);
-
-        if (group)
-            view_put_object(&x->to, group);
-        record_subscription(x, e->key);
-        if (s && view_sees(x, s) && scope_sees(x->scope, s))
-            map_put(&x->wanted, s->key, x);
-    }
+    for (size_t i = 0; i < a->orphan_rule_count; i++)
+        want_object(x, PIECE_ROUTES, false, a->orphan_rules[i]);
+    for (size_t i = 0; (e = map_each(v->subscriptions, &i));)
+        want(x, PIECE_SUBSCRIPTION, 0, e->key);
     put_wanted(x);
     put_mesh_config(x);
 }
 
-/* Build the host class's shared view and the host's own part, and return the host class. */
-static const struct host_class *view(struct view_builder *x)
+/* All pieces depend on the host class and on the host's services. */
+static uint64_t digest_context(const struct viewer *v, const struct host_class *a)
+{
+    uint64_t digest = a->serial + 2 * str_hash(v->ns) + v->wants_selectors;
+
+    for (size_t i = 0; i < v->service_count; i++)
+        digest = digest * 31 + model_service_digest(&v->services[i]);
+    return digest;
+}
+
+static void update(struct view_builder *x, struct view *view, struct view_change *change)
 {
     const struct host_class *a;
+    struct view_update u;
 
     view_begin(x);
     a = host_class_find(x);
     x->to.shared = a->view;
+    x->to.update = &u;
+    view_update_begin(&u, view, x->cache, digest_context(x->v, a), change);
     put_own(x, a);
+    view_update_end(&u, a->view);
+    x->to.update = NULL;
     view_end(x);
-    return a;
 }
 
 void catalog_share_view(const struct catalog *all, const struct viewer *v, struct view_cache *cache,
-                        struct view *out)
+                        struct view *view, struct view_change *change)
 {
-    struct view_builder x = {
-        .all = all, .v = v, .cache = cache, .to.set = &out->own, .names = &out->names};
-
-    out->shared = shared_view_ref(view(&x)->view);
+    update(&(struct view_builder){.all = all, .v = v, .cache = cache}, view, change);
 }
 
 /* change_set.c knows which documents this never includes. */
 void catalog_view_reserve(const struct catalog *all, const struct viewer *v,
                           struct view_cache *cache, size_t first, catalog_reserve_fn *fn, void *arg)
 {
-    struct resources set;
+    struct resources set = {0};
+    struct view_update u;
     struct view_builder x = {
-        .all = all, .v = v, .cache = cache, .to.set = &set, .is_reserve = true};
+        .all = all, .v = v, .cache = cache, .to = {.set = &set, .update = &u}, .is_reserve = true};
+    struct view pieces = {0};
+    struct shared_view *shared;
     bool goes_on = true;
 
-    resources_init(&set);
     view_begin(&x);
-    x.to.shared = host_class_find(&x)->view;
+    x.to.shared = shared = host_class_find(&x)->view;
     for (size_t i = first; goes_on && i < all->service_count; i++) {
         const struct service *s = all->services[i];
         const bool is_seen = view_sees(&x, s) && scope_sees(x.scope, s);
 
+        view_update_begin(&u, &pieces, cache, 0, NULL);
         if (is_seen)
-            map_put(&x.wanted, s->key, &x);
+            want(&x, PIECE_CALLED, false, s->key);
         put_wanted(&x);
+        view_update_end(&u, shared);
         goes_on = fn(arg, s, is_seen ? &set : NULL);
-        map_done(&x.wanted);
+        view_done(&pieces);
         resources_done(&set);
     }
     view_end(&x);
@@ -757,8 +789,7 @@ void catalog_view(const struct catalog *all, const struct viewer *v, struct reso
     struct view_cache *cache = view_cache_new(all, NULL);
     struct view view = {0};
 
-    view_init(&view);
-    catalog_share_view(all, v, cache, &view);
+    catalog_share_view(all, v, cache, &view, NULL);
     view_list(&view, out);
     view_done(&view);
     view_cache_free(cache);
@@ -769,12 +800,14 @@ void catalog_pick(const struct catalog *all, const struct viewer *v, struct cata
 {
     struct view_cache *cache = view_cache_new(all, NULL);
     struct view_builder x = {.all = all, .v = v, .cache = cache, .to.picked = out};
+    struct view pieces = {0};
 
     out->revision = all->revision;
     out->epoch = all->epoch;
     out->services = ARENA_ARRAY(&out->arena, all->service_count + 1, struct service *);
     out->objects = ARENA_ARRAY(&out->arena, all->object_count + 1, struct object *);
-    (void)view(&x);
+    update(&x, &pieces, NULL);
+    view_done(&pieces);
     view_cache_free(cache);
     view_settle_picked(out);
 }

@@ -1,5 +1,7 @@
 #include "mesh/view/view_cache.h"
 
+#include <string.h>
+
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/catalog/entitlement.h"
@@ -11,6 +13,8 @@
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
+
+#define NAME_SLOTS (16u << 10)
 
 static uint64_t list_key(enum document_list list, struct str ns, struct str a, struct str b)
 {
@@ -110,6 +114,53 @@ static void index_site(struct view_cache *x, struct object *o, bool is_added)
     }
 }
 
+static void add_gateways(const struct object *o, const struct str *names, size_t count,
+                         struct map *out)
+{
+    struct arena a = {0};
+
+    for (size_t i = 0; i < count; i++) {
+        if (!str_eq(names[i], STR("mesh")))
+            map_put(out, model_gateway_ref(&a, names[i], o->meta.ns), out);
+    }
+    arena_done(&a);
+}
+
+static void add_l4_gateways(const struct object *o, const struct l4_rule *rules, size_t count,
+                            struct map *out)
+{
+    for (size_t i = 0; i < count; i++) {
+        for (size_t k = 0; k < rules[i].match_count; k++)
+            add_gateways(o, rules[i].match[k].gateways, rules[i].match[k].gateways_count, out);
+    }
+}
+
+void view_gateways_of(const struct object *o, struct map *out)
+{
+    const struct virtual_service *vs = o->spec;
+
+    add_gateways(o, vs->gateways, vs->gateways_count, out);
+    for (size_t i = 0; i < vs->http_count; i++) {
+        for (size_t k = 0; k < vs->http[i].match_count; k++)
+            add_gateways(o, vs->http[i].match[k].gateways, vs->http[i].match[k].gateways_count,
+                         out);
+    }
+    add_l4_gateways(o, vs->tcp, vs->tcp_count, out);
+    add_l4_gateways(o, vs->tls, vs->tls_count, out);
+}
+
+static void index_routes(struct view_cache *x, struct object *o, bool is_added)
+{
+    struct map gateways = {0};
+    const struct map_entry *e;
+
+    set_listed(x, list_key(LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE), o, is_added);
+    view_gateways_of(o, &gateways);
+    for (size_t i = 0; (e = map_each(&gateways, &i));)
+        set_listed(x, list_key(LIST_BOUND, STR_NONE, e->key, STR_NONE), o, is_added);
+    map_done(&gateways);
+}
+
 void view_cache_index(struct view_cache *x, struct object *o, bool is_added)
 {
     const struct policy_target *target = catalog_policy_target(o);
@@ -126,7 +177,7 @@ void view_cache_index(struct view_cache *x, struct object *o, bool is_added)
     if (o->meta.kind->id == KIND_GATEWAY)
         set_listed(x, list_key(LIST_GATEWAYS, STR_NONE, STR_NONE, STR_NONE), o, is_added);
     if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
-        set_listed(x, list_key(LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE), o, is_added);
+        index_routes(x, o, is_added);
     if (o->meta.kind->id == KIND_DESTINATION_RULE && rule_has_credential(o->spec))
         set_listed(x, list_key(LIST_CLIENT_CREDENTIALS, STR_NONE, STR_NONE, STR_NONE), o, is_added);
     for (; target && (t = policy_target_at(target, targets)); targets++)
@@ -166,6 +217,28 @@ struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *fo
     return x;
 }
 
+/* A host class is not among the names of a piece, so those that are announced do not count. */
+void view_cache_note_change(struct view_cache *x, const struct change_set *t)
+{
+    const struct map_entry *e;
+    uint32_t name;
+
+    x->changes++;
+    if (t->all)
+        x->all_changed_at = x->changes;
+    if (!x->changed_at)
+        x->changed_at = mem_array(NAME_SLOTS, sizeof(*x->changed_at));
+    for (size_t i = 0; (e = map_each(&t->names, &i));) {
+        memcpy(&name, e->key.p, sizeof(name));
+        x->changed_at[name % NAME_SLOTS] = x->changes;
+    }
+}
+
+bool view_cache_has_changed(const struct view_cache *x, uint32_t name, uint32_t since)
+{
+    return x->changes > since && x->changed_at[name % NAME_SLOTS] > since;
+}
+
 void host_class_done(struct host_class *a)
 {
     scope_done(&a->scope);
@@ -189,6 +262,7 @@ void view_cache_free(struct view_cache *x)
     arena_done(&x->arena);
     multimap_done(&x->documents);
     mem_free(x->sidecars);
+    mem_free(x->changed_at);
     mem_free(x);
 }
 

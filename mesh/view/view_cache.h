@@ -23,6 +23,7 @@ struct host_class {
     size_t namespace_count;
     bool wants_listings;
     struct scope scope; /* of their calls */
+    uint64_t serial;    /* tells it from every other, also from a former one with its key */
     struct shared_view *view;
     const struct object **orphan_rules; /* rules for hosts without a service; on the heap */
     size_t orphan_rule_count;
@@ -42,10 +43,16 @@ struct view_cache {
     struct object **sidecars;  /* on the heap, in any order */
     size_t sidecar_count;
     bool has_variants; /* hosts may see one service in different ways */
+    /* Changes are counted. Each name has the number of its last one, in a slot that it may share. */
+    uint32_t changes, all_changed_at, *changed_at;
 };
 /* takes `former`, which may be NULL */
 struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *former);
 void view_cache_free(struct view_cache *x); /* NULL is fine */
+
+/* Count a change, which has affected the names of `t`. */
+void view_cache_note_change(struct view_cache *x, const struct change_set *t);
+bool view_cache_has_changed(const struct view_cache *x, uint32_t name, uint32_t since);
 
 void host_class_done(struct host_class *a);
 
@@ -54,6 +61,7 @@ void host_class_done(struct host_class *a);
 enum document_list {
     LIST_GATEWAYS,
     LIST_VIRTUAL_SERVICES,
+    LIST_BOUND,              /* VirtualServices by each of view_gateways_of() */
     LIST_CLIENT_CREDENTIALS, /* DestinationRules with a credentialName */
     LIST_NAMESPACE, /* policies without a target, and ServiceEntries, that select all workloads */
     /* policies, Services and ServiceEntries by the first KEY, VALUE of their selector */
@@ -72,6 +80,8 @@ const struct labels *view_selector_of(const struct object *o);
 /* The same for a document that may give ports, calls or secrets. Without a selector, that of a
  * Gateway or DestinationRule is the role of a gateway. */
 const struct labels *view_giving_selector(const struct object *o);
+/* Add NAMESPACE/NAME of each Gateway that a VirtualService or one of its matches names to a set. */
+void view_gateways_of(const struct object *o, struct map *out);
 void view_cache_index(struct view_cache *x, struct object *o, bool is_added);
 
 /* These are in view_follow.c. They record in `t` what has changed for agents, and keep the rest.

@@ -41,8 +41,12 @@ static void put(struct view_out *x, struct str key, struct resource *one)
 {
     if (x->list)
         add(x->list, one);
-    else if (!x->shared || !shared_view_has(x->shared, key))
+    else if (x->shared && shared_view_has(x->shared, key))
+        return;
+    else if (x->set)
         resources_add(x->set, key, one);
+    else
+        view_update_put(x->update, one);
 }
 
 /* Returns false if the cache does not have the resource. */
@@ -314,12 +318,15 @@ void view_put_listing(struct view_out *x, const struct service *s)
 void view_put_own_text(struct view_out *x, struct str key)
 {
     struct catalog *c = x->picked;
+    struct resource *one = resource_new(key, buf_str(&x->text));
     size_t cap = c ? c->source_count : 0;
 
-    if (c)
-        ARRAY_PUSH(c->sources, c->source_count, cap, resource_new(key, buf_str(&x->text)));
-    else
-        resources_put(x->set, key, buf_str(&x->text));
+    if (c) {
+        ARRAY_PUSH(c->sources, c->source_count, cap, one);
+        return;
+    }
+    put(x, key, one);
+    resource_unref(one);
 }
 
 void view_put_listings_mark(struct view_out *x)
@@ -366,7 +373,7 @@ void view_put_networks(struct view_out *x, const struct viewer *v)
         struct str network = x->all->gateways[i].network,
                    key = arena_printf(x->arena, "network/%.*s", STR_ARG(network));
 
-        if (str_eq(network, x->network) || !x->set || put_cached(x, key, key, 0))
+        if (str_eq(network, x->network) || x->picked || put_cached(x, key, key, 0))
             continue;
         buf_clear(&x->text);
         catalog_write_gateways(x->all, network, &x->text);

@@ -6,7 +6,7 @@
  */
 #pragma once
 
-#include "mesh/view/view_cache.h"
+#include "mesh/view/view_update.h"
 
 struct viewer;
 
@@ -16,9 +16,11 @@ struct view_out {
     struct str network;          /* of the host, or empty */
     struct view_cache *cache;
     const struct shared_view *shared; /* NULL while it is being made */
-    struct resources *set;            /* NULL: `list` or `picked` gets it */
-    struct resource_list *list;       /* of a host class, each once */
-    struct catalog *picked;           /* its arrays have room for all */
+    /* The first of these that is set gets the output. */
+    struct catalog *picked;     /* its arrays have room for all */
+    struct resource_list *list; /* of a host class, each once; borrows them */
+    struct resources *set;
+    struct view_update *update;
     struct arena *arena;
     struct buf text;
 };

@@ -19,12 +19,11 @@ struct view_builder {
     const struct scope *scope;    /* of the calls of this host */
     const struct str *namespaces; /* of its calls and its services, each once */
     size_t namespace_count;
-    struct view_names *names; /* records the names that are looked up; may be NULL */
-    struct map wanted;        /* service keys whose rules and endpoints go along */
-    struct map providers;     /* names of the extension providers that the host uses */
-    size_t current_service;   /* of the host, whose policies are being collected */
+    struct map providers;   /* names of the extension providers that the host uses */
+    size_t current_service; /* of the host, whose policies are being collected */
     bool wants_listings;
-    bool has_sites;  /* as a gateway; it needs the selectors of Services to tell versions */
+    bool
+        has_sites; /* the piece is for a site, which needs the selectors of Services to tell versions */
     bool is_reserve; /* Credentials are left out */
     struct arena arena;
 };
@@ -69,5 +68,6 @@ void view_put_refusals(struct view_builder *x, const struct service *s, bool has
 /* Return the name of the Credential that pulls an extension's module, or that has the users of an
  * AuthorizationPolicy. Empty: there is none. */
 struct str view_policy_credential(const struct object *o);
-/* Add the names of the extension providers that a policy uses to a set. */
-void view_add_providers(struct map *used, const struct object *o);
+/* Add the names of the extension providers that a policy uses to a set. Returns false if its
+ * kind has none. */
+bool view_add_providers(struct map *used, const struct object *o);

@@ -48,12 +48,15 @@ void view_put_selectors(struct view_builder *x)
 {
     struct selectors list = {0};
 
-    if (!x->v->wants_selectors || !x->to.set)
+    if (!x->v->wants_selectors || x->to.picked)
         return;
+    for (size_t i = 0; i < x->namespace_count; i++)
+        view_record_name(x, VIEW_NAMESPACE, x->namespaces[i], STR_NONE);
     for (size_t i = 0; i < x->v->service_count; i++) {
         const struct local_service *s = &x->v->services[i];
         const struct str namespaces[] = {s->ns, x->all->root_namespace};
 
+        view_record_name(x, VIEW_SELECTORS, labels_get(&s->labels, STR("app")), STR_NONE);
         for (size_t k = 0; k < COUNT(namespaces); k++) {
             add_policies(x, namespaces[k], STR_NONE, s, &list);
             add_policies(x, namespaces[k], labels_get(&s->labels, STR("app")), s, &list);
@@ -63,5 +66,5 @@ void view_put_selectors(struct view_builder *x)
         return;
     buf_clear(&x->to.text);
     selectors_write(&list, &x->to.text);
-    resources_put(x->to.set, STR(SELECTORS_KEY), buf_str(&x->to.text));
+    view_put_own_text(&x->to, STR(SELECTORS_KEY));
 }

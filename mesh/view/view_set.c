@@ -134,7 +134,7 @@ static void forget_steps(struct shared_view *s)
     s->ids = NULL;
 }
 
-static void shared_unref(struct shared_view *s)
+void shared_view_unref(struct shared_view *s)
 {
     if (!s || --s->refs)
         return;
@@ -147,24 +147,50 @@ static void shared_unref(struct shared_view *s)
 void shared_view_retire(struct shared_view *s)
 {
     forget_steps(s);
-    shared_unref(s);
+    shared_view_unref(s);
 }
 
 /* ---- the view of one agent ---- */
 
-void view_init(struct view *v)
+void view_lists_done(struct view_lists *l)
 {
-    v->shared = NULL;
-    resources_init(&v->own);
-    view_names_init(&v->names);
+    view_names_done(&l->names);
+    mem_free(l->items);
+    mem_free(l->wanted);
+    *l = (struct view_lists){0};
+}
+
+void view_forget_pieces(struct view *v)
+{
+    struct view_lists rest = v->lists;
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&v->pieces, &i));)
+        mem_free(e->value);
+    map_done(&v->pieces);
+    v->lists = (struct view_lists){.names = rest.names};
+    view_names_init(&rest.names);
+    view_lists_done(&rest);
+}
+
+static struct resource *resource_at(const struct map_entry *own)
+{
+    return ((const struct view_item *)own->value)->resource;
 }
 
 void view_done(struct view *v)
 {
-    shared_unref(v->shared);
-    v->shared = NULL;
-    resources_done(&v->own);
-    view_names_done(&v->names);
+    const struct map_entry *e;
+
+    shared_view_unref(v->shared);
+    for (size_t i = 0; (e = map_each(&v->own, &i));) {
+        resource_unref(resource_at(e));
+        mem_free(e->value);
+    }
+    map_done(&v->own);
+    view_forget_pieces(v);
+    view_lists_done(&v->lists);
+    *v = (struct view){0};
 }
 
 static size_t shared_count(const struct view *v)
@@ -174,15 +200,19 @@ static size_t shared_count(const struct view *v)
 
 void view_list(const struct view *v, struct resources *out)
 {
+    const struct map_entry *e;
+
+    map_reserve(&out->by_key, shared_count(v) + v->own.count);
     for (size_t i = 0; i < shared_count(v); i++)
         resources_add(out, resource_key(v->shared->items[i]), v->shared->items[i]);
-    resources_copy(out, &v->own);
+    for (size_t i = 0; (e = map_each(&v->own, &i));)
+        resources_add(out, e->key, resource_at(e));
 }
 
 void view_sum(const struct view *v, struct resource_sum *out)
 {
     *out = v->shared ? v->shared->sum : (struct resource_sum){0};
-    resource_sum_add_all(out, &v->own);
+    resource_sum_join(out, &v->own_sum);
 }
 
 /* ---- differences ---- */
@@ -279,39 +309,38 @@ static struct str step_frames(const struct shared_view *from, struct shared_view
     return buf_str(&step->frames);
 }
 
-/* These changes follow the shared step, which may delete a resource that is now the agent's own. */
-static void write_own(const struct view *from, const struct view *to, struct buf *frames)
+static void take_changes(struct changes *c, struct resource_list *l, bool is_gone)
 {
-    const struct map_entry *e;
-    struct changes c;
-
-    changes_begin(&c, false, frames); /* these may hold secrets */
-    for (size_t i = 0; (e = map_each(&from->own.by_key, &i));) {
-        if (!map_get(&to->own.by_key, e->key) && !shared_view_has(to->shared, e->key))
-            add_change(&c, e->value, true);
+    for (size_t i = 0; i < l->count; i++) {
+        add_change(c, l->items[i], is_gone);
+        resource_unref(l->items[i]);
     }
-    for (size_t i = 0; (e = map_each(&to->own.by_key, &i));) {
-        if (!resource_same(map_get(&from->own.by_key, e->key), e->value))
-            add_change(&c, e->value, false);
-    }
-    changes_end(&c);
+    mem_free(l->items);
 }
 
-bool view_send_changes(const struct view *from, const struct view *to, view_send_fn *send,
+/* The agent's own changes follow the shared step, which may delete a resource that is now its own.
+ */
+bool view_send_changes(struct view_change *change, const struct view *to, view_send_fn *send,
                        void *arg)
 {
-    struct str shared =
-        from->shared == to->shared ? STR_NONE : step_frames(from->shared, to->shared);
+    const struct str shared =
+        change->from == to->shared ? STR_NONE : step_frames(change->from, to->shared);
+    struct changes c;
     struct buf own;
     bool differs;
 
-    write_own(from, to, &own);
+    changes_begin(&c, false, &own); /* these may hold secrets */
+    take_changes(&c, &change->gone, true);
+    take_changes(&c, &change->come, false);
+    changes_end(&c);
     if (shared.n)
         send(arg, shared);
     if (own.n)
         send(arg, buf_str(&own));
     differs = shared.n + own.n > 0;
     buf_done(&own);
+    shared_view_unref(change->from);
+    *change = (struct view_change){0};
     return differs;
 }
 
@@ -337,8 +366,8 @@ bool view_reconcile(const struct view *to, struct sketch *theirs, struct sketch_
 
     if (shared)
         sketch_add_all(theirs, &shared->sketch);
-    for (size_t i = 0; (e = map_each(&to->own.by_key, &i));)
-        sketch_add(theirs, resource_id(e->value));
+    for (size_t i = 0; (e = map_each(&to->own, &i));)
+        sketch_add(theirs, resource_id(resource_at(e)));
     if (!sketch_solve(theirs, out))
         return false;
     changes_begin(&c, true, frames);
@@ -348,9 +377,9 @@ bool view_reconcile(const struct view *to, struct sketch *theirs, struct sketch_
     }
     end_message(&c);
     c.compresses = false; /* the rest may hold secrets */
-    for (size_t i = 0; (e = map_each(&to->own.by_key, &i));) {
-        if (sketch_difference_take(out, resource_id(e->value)))
-            add_change(&c, e->value, false);
+    for (size_t i = 0; (e = map_each(&to->own, &i));) {
+        if (sketch_difference_take(out, resource_id(resource_at(e))))
+            add_change(&c, resource_at(e), false);
     }
     changes_end(&c);
     return true;

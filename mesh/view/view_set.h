@@ -36,7 +36,7 @@ struct shared_view {
 
 /* In the order in which they were put there, each once. */
 struct resource_list {
-    struct resource **items; /* borrowed */
+    struct resource **items;
     size_t count, cap;
 };
 
@@ -47,25 +47,51 @@ struct shared_view *shared_view_new(const struct resource_list *all, struct shar
 struct shared_view *shared_view_replace(struct shared_view *before, struct str *keys, size_t count,
                                         const struct resources *now);
 struct shared_view *shared_view_ref(struct shared_view *s);
+void shared_view_unref(struct shared_view *s); /* NULL is fine */
 /* Drop a reference and the cached messages, because no further agent will move to this view. */
 void shared_view_retire(struct shared_view *s);
 bool shared_view_has(const struct shared_view *s, struct str key);
 
-struct view {
-    struct view_names names;    /* what it was made from */
-    struct shared_view *shared; /* NULL: nothing */
-    struct resources own;       /* none of them is among the shared ones */
+struct view_item {
+    struct resource *resource;
+    uint64_t round; /* of the last update that wanted it */
 };
 
-void view_init(struct view *v);
-void view_done(struct view *v);
+/* What the last update has looked up, put and wanted, piece after piece. */
+struct view_lists {
+    struct view_names names;
+    struct view_item **items;
+    struct view_piece **wanted;
+    size_t item_count, item_cap, wanted_count, wanted_cap;
+};
+
+struct view {
+    struct shared_view *shared; /* NULL: nothing */
+    struct map own;             /* key -> struct view_item *; none is among the shared ones */
+    struct resource_sum own_sum;
+    /* The rest is of view_update.c. */
+    struct view_lists lists;
+    struct map pieces;
+    uint64_t context, round;
+    uint32_t updated_at; /* by view_cache.changes */
+};
+
+/* What an update has done to a view. It holds references. */
+struct view_change {
+    struct shared_view *from;        /* NULL: nothing */
+    struct resource_list gone, come; /* of the agent's own */
+};
+
+void view_lists_done(struct view_lists *l);
+void view_forget_pieces(struct view *v);
+void view_done(struct view *v); /* leaves it zeroed, which is the empty view */
 void view_list(const struct view *v, struct resources *out); /* adds all to `out` */
 void view_sum(const struct view *v, struct resource_sum *out);
 
-/* Call `send` with the framed "changes" messages that turn `from` into `to`. Returns false if the
- * views are equal. Large changes of the shared list are compressed. */
+/* Call `send` with the framed "changes" messages that lead to `to`, and release `change`. Returns
+ * false if there are none. Large changes of the shared list are compressed. */
 typedef void view_send_fn(void *arg, struct str frames);
-bool view_send_changes(const struct view *from, const struct view *to, view_send_fn *send,
+bool view_send_changes(struct view_change *change, const struct view *to, view_send_fn *send,
                        void *arg);
 
 /* The same for an agent of which only a sketch is known. `theirs` is used up. `frames` gets the

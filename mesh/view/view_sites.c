@@ -80,7 +80,7 @@ void view_put_sites(struct view_builder *x)
     struct json_writer w = json_writer(&x->to.text);
     struct map written = {0};
 
-    if (!x->to.set)
+    if (x->to.picked)
         return;
     buf_clear(&x->to.text);
     json_object(&w, NULL);
@@ -95,6 +95,6 @@ void view_put_sites(struct view_builder *x)
     }
     json_end(&w);
     if (written.count > 0 && !x->to.text.failed)
-        resources_put(x->to.set, STR(SITE_ROUTES_KEY), buf_str(&x->to.text));
+        view_put_own_text(&x->to, STR(SITE_ROUTES_KEY));
     map_done(&written);
 }

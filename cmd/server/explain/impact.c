@@ -164,8 +164,7 @@ static bool views_differ(const struct impact *m, const struct viewer *v)
     for (size_t i = 0; i < SIDES; i++) {
         struct view view = {0};
 
-        view_init(&view);
-        catalog_share_view(&m->sides[i].catalog, v, m->sides[i].views, &view);
+        catalog_share_view(&m->sides[i].catalog, v, m->sides[i].views, &view, NULL);
         view_sum(&view, &sums[i]);
         view_done(&view);
     }

@@ -4,20 +4,10 @@
 #include "mesh/catalog/catalog.h"
 #include "proxy/wire/io.h"
 
-void held_init(struct held *h)
-{
-    view_init(&h->view);
-    h->sum[0] = 0;
-}
-
 void held_done(struct held *h)
 {
     view_done(&h->view);
-}
-
-void held_make(struct held *h, struct publish *p, const struct viewer *v)
-{
-    catalog_share_view(publish_catalog(p), v, publish_views(p), &h->view);
+    h->sum[0] = 0;
 }
 
 const char *held_sum(struct held *h)
@@ -36,7 +26,11 @@ static void send_frames(void *io, struct str frames)
     (void)io_write_str(io, frames); /* a dead io is seen by the next read */
 }
 
-bool held_send(const struct held *from, const struct held *to, struct io *io)
+bool held_update(struct held *h, struct publish *p, const struct viewer *v, struct io *io)
 {
-    return view_send_changes(&from->view, &to->view, send_frames, io);
+    struct view_change change;
+
+    h->sum[0] = 0;
+    catalog_share_view(publish_catalog(p), v, publish_views(p), &h->view, io ? &change : NULL);
+    return io && view_send_changes(&change, &h->view, send_frames, io);
 }

@@ -328,7 +328,6 @@ void session_admit(struct server_state *s, struct serve_request *r, struct str h
     x->connected_ms = x->seen_ms = loop_wall_ms(s->loop);
     x->is_local = addr_is_loopback(&r->peer) || addr_same_ip(&r->peer, &r->local);
     x->admitted_ms = loop_now_ms(s->loop);
-    held_init(&x->held);
     host_report_init(&x->report);
     list_init(&x->waiting);
     list_init(&x->refused);

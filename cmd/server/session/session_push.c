@@ -1,6 +1,6 @@
 /* Sending an agent its view.
  *
- * `held` is the view that was last sent. A push computes the view again and sends the difference,
+ * `held` is the view that was last sent. A push brings it up to date and sends the difference,
  * which takes effect at the commit that follows. One push is in progress at a time, so a slow agent
  * gets the latest state instead of every intermediate one.
  *
@@ -54,12 +54,11 @@ struct viewer session_viewer(const struct session *x)
     return v;
 }
 
-static void make_view(struct session *x, struct held *out)
+static bool update_view(struct session *x, struct io *io)
 {
     const struct viewer v = session_viewer(x);
 
-    held_init(out);
-    held_make(out, x->server->publish, &v);
+    return held_update(&x->held, x->server->publish, &v, io);
 }
 
 static void send_commit(struct session *x, uint64_t revision)
@@ -100,7 +99,7 @@ static void report_missed_change(struct session *x)
 /* Register the names that the view depends on. After a nack, any change causes another attempt. */
 static void register_dependencies(struct session *x)
 {
-    view_reader_set(&x->server->sessions->readers, &x->reader, &x->held.view.names,
+    view_reader_set(&x->server->sessions->readers, &x->reader, &x->held.view.lists.names,
                     x->nack || x->awaits_publish);
 }
 
@@ -151,7 +150,7 @@ static void welcome(struct session *x)
     struct buf b, lacking;
     bool same, is_reconciled;
 
-    make_view(x, &x->held);
+    (void)update_view(x, NULL);
     x->is_held = hold_is_on(s);
     x->has_rules = x->hello.epoch[0] != '\0';
     same = !x->is_held && x->report.row.reason == HOLD_NONE &&
@@ -182,7 +181,6 @@ static void welcome(struct session *x)
         buf_done(&lacking);
     } else if (!same) {
         held_done(&x->held);
-        held_init(&x->held);
     }
     mem_free(x->hello.epoch);
     mem_free(x->hello.sum);
@@ -203,7 +201,6 @@ void session_push(struct session *x)
 {
     uint64_t revision = publish_catalog(x->server->publish)->revision;
     bool differs, is_first = x->hello.epoch != NULL;
-    struct held before;
 
     /* A push is in progress; its acknowledgement starts the next one. */
     if (x->awaits_publish || x->seq_sent != x->seq_acked || (is_first && hold_delays_welcome(x))) {
@@ -221,10 +218,7 @@ void session_push(struct session *x)
         x->publication_acked = UINT64_MAX; /* it calls nobody, so nobody waits for it */
         return;
     }
-    before = x->held;
-    make_view(x, &x->held);
-    differs = held_send(&before, &x->held, &x->io);
-    held_done(&before);
+    differs = update_view(x, &x->io);
     if (differs)
         report_missed_change(x);
     x->is_checked = false;

@@ -63,6 +63,7 @@ struct envoy {
     struct map subscriptions;
     struct map certificates; /* identity -> struct envoy_certificate * */
     struct envoy_config config;
+    struct view view; /* its names say which changes concern the host */
     struct err
         failure;       /* of the last attempt to build a configuration; if set, `config` is older */
     uint64_t revision; /* of `config` */

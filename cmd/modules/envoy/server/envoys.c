@@ -69,6 +69,7 @@ static void drop_config(struct envoy *e)
 {
     e->has_config = e->is_reusable = false;
     envoy_config_done(&e->config);
+    view_done(&e->view);
     envoy_rollout_done(&e->rollout);
     map_done(&e->refused_logs);
     map_done(&e->refused_routes);
@@ -233,6 +234,7 @@ static int make_config(struct envoy *e, struct envoy_config *out, struct err *er
         envoy_revocations_fill(&e->all->revocations, s, &in, err))
         return -1;
     in.record = e->record.text;
+    in.view = &e->view;
     in.previous = e->is_reusable ? &e->config : NULL;
     e->is_reusable = true;
     e->lacks_revocations = e->all->revocations.is_cut;
@@ -705,7 +707,7 @@ static void follow(struct envoys *all, const struct change_set *touched)
 
         if (!touched || e->failure.code || e->is_preparing || e->registration.refusal_count)
             envoy_reconfigure_soon(e);
-        else if (change_set_affects(touched, &e->config.view.names))
+        else if (change_set_affects(touched, &e->view.lists.names))
             enqueue(e);
     }
 }

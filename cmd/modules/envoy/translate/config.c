@@ -70,9 +70,11 @@ static void make_view(struct translator *t)
                                   .services = self->services,
                                   .service_count = self->service_count,
                                   .subscriptions = t->in->subscriptions};
+    struct view temporary = {0}, *view = t->in->view ? t->in->view : &temporary;
 
-    catalog_share_view(t->in->catalog, &viewer, t->in->views, &t->out->view);
-    view_list(&t->out->view, &t->resources);
+    catalog_share_view(t->in->catalog, &viewer, t->in->views, view, NULL);
+    view_list(view, &t->resources);
+    view_done(&temporary);
 }
 
 static struct snapshot *compile_view(struct translator *t, struct catalog *catalog)
@@ -158,7 +160,6 @@ int envoy_config_make(const struct envoy_input *in, struct envoy_config *out, st
         struct envoy_config config = {0};
         struct translator t = {.in = in, .whole = &config, .out = &config};
 
-        view_init(&config.view);
         resources_init(&config.endpoints);
         translate(&t);
         if (!t.is_incomplete && !t.err.code) {
@@ -208,7 +209,6 @@ void envoy_config_done(struct envoy_config *c)
     map_done(&c->log_files);
     map_done(&c->problems);
     map_done(&c->notes);
-    view_done(&c->view);
     str_free(c->record);
     *c = (struct envoy_config){0};
 }

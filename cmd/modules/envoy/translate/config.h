@@ -42,6 +42,7 @@ struct envoy_revocation {
 struct envoy_input {
     const struct catalog *catalog; /* of the whole mesh */
     struct view_cache *views;
+    struct view *view; /* is brought up to date; may be NULL */
     const struct self *self;
     /* service key -> non-NULL; gets the services that turn out to be needed */
     struct map *subscriptions;
@@ -80,7 +81,6 @@ struct envoy_config {
     struct map log_files;    /* path -> non-NULL */
     struct map problems;     /* sentence -> non-NULL */
     struct map notes;        /* the same, of the compiler's warnings */
-    struct view view;        /* its names say which changes concern the host */
     struct map unwarmed;     /* the clusters that resolve names, changed not to wait for that */
     struct str record;       /* JSON: what each filter chain grants (drain.c) */
     int64_t expiry_ms;       /* wall time at which to make it again for a certificate, or 0 */

@@ -81,14 +81,13 @@ static struct str sum_of(struct server_state *s, struct arena *a)
     const struct catalog *c = publish_catalog(s->publish);
     struct map all;
     const struct viewer v = {.ns = STR("default"), .subscriptions = &all};
-    struct held held;
+    struct held held = {0};
     struct str sum;
 
     map_init(&all);
     for (size_t i = 0; i < c->service_count; i++)
         map_put(&all, c->services[i]->key, &all);
-    held_init(&held);
-    held_make(&held, s->publish, &v);
+    (void)held_update(&held, s->publish, &v, NULL);
     sum = arena_str(a, str_from(held_sum(&held)));
     held_done(&held);
     map_done(&all);

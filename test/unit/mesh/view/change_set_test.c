@@ -9,7 +9,7 @@
 #include "test/unit/fixtures/catalog_world.h"
 
 #define STEPS  6000
-#define AGENTS 6
+#define AGENTS 7
 #define OFFERS 8 /* of hosts that have two each */
 #define NAMES  3
 #define FORM(api, kind, name, ns, spec)                                                            \
@@ -73,7 +73,12 @@ static const char *const forms[][3] = {
             "{action: DENY, selector: {matchLabels: {version: v2}}, rules: [" FROM_SHOP "]}")},
     {ISTIO("DestinationRule", "plain", "shop",
            "{host: details, trafficPolicy: {tls: {mode: DISABLE}}}")},
-#define RULES 14
+    {FORM("weft/v1", "RateLimit", "shared", "shop",
+          "{selector: {matchLabels: {app: ratings}}, "
+          "limits: [{name: all, requests: 5, interval: 1s, scope: service}]}")},
+    {POLICY("edge", "shop",
+            "{targetRef: {kind: Gateway, group: gateway.networking.k8s.io, name: edge}}")},
+#define RULES 16
     {ISTIO("Sidecar", "default", "shop",
            "{egress: [{hosts: [\"./ratings.shop.svc.cluster.local\"]}]}"),
      ISTIO("Sidecar", "default", "shop", "{egress: [{hosts: [\"./*\"]}]}")},
@@ -144,7 +149,7 @@ struct agent {
     struct viewer viewer;
     struct local_service services[2];
     struct label labels[2];
-    struct map subscriptions;
+    struct map subscriptions, padded;
     struct view view; /* when it was asked for last */
     bool is_touched;  /* since then */
     bool is_found;    /* among the readers, by the last change */
@@ -206,7 +211,6 @@ static void add_agent(struct run *r, size_t i, const char *ns, const char *servi
     struct agent *a = &r->agents[i];
 
     map_init(&a->subscriptions);
-    view_init(&a->view);
     a->is_touched = true;
     a->viewer = (struct viewer){.wants_selectors = true,
                                 .ns = STR("default"),
@@ -222,6 +226,7 @@ static void add_agent(struct run *r, size_t i, const char *ns, const char *servi
                                                 .port = 9080,
                                                 .labels = {a->labels, 1}};
         a->services[0].fqdn = model_fqdn(&r->arena, name, str_from(ns), STR("cluster.local"));
+        a->services[0].key = model_service_key(&r->arena, str_from(ns), a->services[0].fqdn);
         a->viewer.service_count = 1;
     }
     if (subscription)
@@ -240,6 +245,9 @@ static void begin(struct run *r)
     add_agent(r, 3, "default", NULL, REVIEWS);
     add_agent(r, 4, "other", "front", "shop/details.shop.svc.cluster.local");
     add_agent(r, 5, "shop", "edge", NULL);
+    add_agent(r, 6, "shop", "details", RATINGS);
+    r->agents[6].services[1] = r->agents[1].services[0];
+    r->agents[6].viewer.service_count = 2;
     map_put(&r->agents[4].subscriptions, STR("shop/listed.example"), r);
     map_put(&r->agents[4].subscriptions, STR("shop/chosen.example"), r);
     map_put(&r->agents[4].subscriptions, STR("shop/door.shop.svc.cluster.local"), r);
@@ -253,6 +261,7 @@ static void end(struct run *r)
 {
     for (size_t i = 0; i < AGENTS; i++) {
         map_done(&r->agents[i].subscriptions);
+        map_done(&r->agents[i].padded);
         view_done(&r->agents[i].view);
         view_reader_drop(&r->readers, &r->agents[i].reader);
     }
@@ -374,13 +383,29 @@ static void check_policies(struct world *w, const struct agent *a, const struct 
         const struct object *o = w->c.objects[i];
         struct str key = arena_printf(&w->arena, "object/AuthorizationPolicy/%.*s/%.*s",
                                       STR_ARG(o->meta.ns), STR_ARG(o->meta.name));
+        bool applies = false;
 
         if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY)
             continue;
-        CHECK_INT(map_get(&has->by_key, key) != NULL,
-                  a->viewer.service_count &&
-                      catalog_is_for(&w->c, o->meta.ns, catalog_policy_target(o), a->services));
+        for (size_t k = 0; k < a->viewer.service_count; k++)
+            applies |= catalog_is_for(&w->c, o->meta.ns, catalog_policy_target(o), &a->services[k]);
+        CHECK_INT(map_get(&has->by_key, key) != NULL, applies);
     }
+}
+
+/* Subscriptions to nothing make the view so large that its pieces are kept. */
+static void update_view(struct run *r, struct agent *a)
+{
+    struct viewer v = a->viewer;
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&a->subscriptions, &i));)
+        map_put(&a->padded, e->key, a);
+    while (a->padded.count < 100)
+        map_put(&a->padded, arena_printf(&r->arena, "%zu", a->padded.count), a);
+    v.subscriptions = &a->padded;
+    catalog_share_view(&r->current.catalog, &v, r->current.views, &a->view, NULL);
+    CHECK(a->view.pieces.count > 0);
 }
 
 static void follow(struct run *r, struct world *w, struct agent *a)
@@ -390,13 +415,11 @@ static void follow(struct run *r, struct world *w, struct agent *a)
     if (a->is_touched) {
         if (pick(r, 4) == 0) /* a slow one gets several changes at once */
             return;
-        view_done(&a->view);
-        view_init(&a->view);
-        catalog_share_view(&r->current.catalog, &a->viewer, r->current.views, &a->view);
+        update_view(r, a);
         a->is_touched = false;
         if (pick(r, 8) == 0) /* it comes anew */
             view_reader_drop(&r->readers, &a->reader);
-        view_reader_set(&r->readers, &a->reader, &a->view.names, false);
+        view_reader_set(&r->readers, &a->reader, &a->view.lists.names, false);
         r->pushed++;
     } else {
         r->spared++;
@@ -422,7 +445,8 @@ static void find_touched(struct run *r, const struct change_set *t)
     for (size_t i = 0; i < AGENTS; i++) {
         struct agent *a = &r->agents[i];
 
-        CHECK(a->reader.names.count == 0 || a->is_found == change_set_affects(t, &a->view.names));
+        CHECK(a->reader.names.count == 0 ||
+              a->is_found == change_set_affects(t, &a->view.lists.names));
         a->is_touched |= a->is_found;
     }
 }
@@ -534,10 +558,8 @@ static unsigned told_at_once(struct run *r)
         struct agent *a = &r->agents[i];
 
         told |= (unsigned)a->is_found << i;
-        view_done(&a->view);
-        view_init(&a->view);
-        catalog_share_view(&r->current.catalog, &a->viewer, r->current.views, &a->view);
-        view_reader_set(&r->readers, &a->reader, &a->view.names, false);
+        update_view(r, a);
+        view_reader_set(&r->readers, &a->reader, &a->view.lists.names, false);
     }
     change_set_clear(&t);
     world_done(&w);
@@ -563,9 +585,9 @@ TEST(sidecars_gateways_and_peer_authentications_concern_whom_they_select)
     begin(&r);
     CHECK_INT(told_at_once(&r), ALL_BUILT);
     CHECK_INT(told_of(&r, "Sidecar", "narrow", 0), 1u << 0);
-    CHECK_INT(told_of(&r, "Sidecar", "narrow", 1), 1u << 0 | 1u << 2);
+    CHECK_INT(told_of(&r, "Sidecar", "narrow", 1), 1u << 0 | 1u << 2 | 1u << 6);
     CHECK_INT(told_of(&r, "Gateway", "edge", 0), 1u << 5);
-    CHECK_INT(told_of(&r, "PeerAuthentication", "some", 0), 1u << 2);
+    CHECK_INT(told_of(&r, "PeerAuthentication", "some", 0), 1u << 2 | 1u << 6);
     CHECK(told_of(&r, "PeerAuthentication", "default", 2) & ALL_BUILT);
     end(&r);
 }
@@ -592,7 +614,7 @@ TEST(a_new_service_is_urgent_for_its_callers_and_for_all_if_a_document_defines_i
     r.is_forgotten[1] = true;
     (void)told_at_once(&r);
     r.offers[1].address = 1; /* ratings: its caller and its host */
-    CHECK_INT(told_at_once(&r), 1u << 0 | 1u << 1);
+    CHECK_INT(told_at_once(&r), 1u << 0 | 1u << 1 | 1u << 6);
     CHECK_INT(told_of(&r, "ServiceEntry", "outside", 0), ALL_BUILT - 1);
     end(&r);
 }

@@ -73,7 +73,6 @@ static void add_agent(struct run *r, size_t i, const char *ns, const char *servi
     struct agent *a = &r->agents[i];
 
     map_init(&a->subscriptions);
-    view_init(&a->view);
     resources_init(&a->has);
     a->viewer = (struct viewer){
         .ns = STR("default"), .services = a->services, .subscriptions = &a->subscriptions};
@@ -182,13 +181,10 @@ static void check_digest(const struct resources *want, const struct agent *a)
 static void push(struct world *w, struct view_cache *cache, struct agent *a)
 {
     struct resources want;
-    struct view next;
+    struct view_change change;
 
-    view_init(&next);
-    catalog_share_view(&w->c, &a->viewer, cache, &next);
-    (void)view_send_changes(&a->view, &next, take, a); /* the digest tells */
-    view_done(&a->view);
-    a->view = next;
+    catalog_share_view(&w->c, &a->viewer, cache, &a->view, &change);
+    (void)view_send_changes(&change, &a->view, take, a); /* the digest tells */
     resources_init(&want);
     catalog_view(&w->c, &a->viewer, &want);
     check_digest(&want, a);

@@ -364,16 +364,16 @@ TEST(a_policy_without_its_secrets_follows_a_change)
                                         .ungranted = {labels, 1}};
         const struct viewer v = {
             .ns = s.ns, .services = &s, .service_count = 1, .subscriptions = &(struct map){0}};
-        const struct resource *sent;
+        const struct view_item *sent;
         struct view all = {0};
 
         server_apply(&m, versions[i]);
         publish(&m, blog);
         catalog_share_view(publish_catalog(m.state.publish), &v, publish_views(m.state.publish),
-                           &all);
-        sent = map_get(&all.own.by_key, STR("object/RequestAuthentication/default/tokens"));
-        CHECK(sent && !text_has(str_from(sent->json), "YWJj"));
-        CHECK(text_has(str_from(sent->json), i ? "second.test" : "first.test"));
+                           &all, NULL);
+        sent = map_get(&all.own, STR("object/RequestAuthentication/default/tokens"));
+        CHECK(sent && !text_has(str_from(sent->resource->json), "YWJj"));
+        CHECK(text_has(str_from(sent->resource->json), i ? "second.test" : "first.test"));
         view_done(&all);
     }
     server_close(&m);
