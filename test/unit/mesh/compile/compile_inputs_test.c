@@ -325,7 +325,9 @@ static void add_sites(struct mesh *m)
                              "  selector: {app: edge}\n  servers:\n"
                              "  - {port: {number: 443, name: a, protocol: HTTPS}, hosts: "
                              "['*.example.com'], tls: {mode: SIMPLE, credentialName: site, "
-                             "minProtocolVersion: TLSV1_%u}}\n",
+                             "minProtocolVersion: TLSV1_%u}}\n"
+                             "  - {port: {number: 443, name: c, protocol: HTTPS}, hosts: [c.test], "
+                             "tls: {mode: ISTIO_MUTUAL}}\n",
                   2 + is[SERVER] % 2));
     if (is[OTHER_SERVER] > 0)
         apply(m, TEXT(m,

@@ -78,7 +78,19 @@ static const char *const forms[][3] = {
           "limits: [{name: all, requests: 5, interval: 1s, scope: service}]}")},
     {POLICY("edge", "shop",
             "{targetRef: {kind: Gateway, group: gateway.networking.k8s.io, name: edge}}")},
-#define RULES 16
+    {ISTIO("VirtualService", "bound", "other",
+           "{hosts: [b.example], gateways: [shop/edge], http: [{route: [{destination: {host: "
+           "api.example}}]}]}"),
+     ISTIO("VirtualService", "bound", "shop",
+           "{hosts: [b.example], gateways: [none], tcp: [{match: [{gateways: [edge]}], route: "
+           "[{destination: {host: ratings}}]}]}")},
+    {POLICY("custom", "shop",
+            "{selector: {matchLabels: {app: details}}, action: CUSTOM, provider: {name: judge}, "
+            "rules: [{}]}")},
+#define RULES 18
+    {FORM("mesh.istio.io/v1alpha1", "MeshConfig", "default", "istio-system",
+          "{extensionProviders: [{name: judge, envoyExtAuthzHttp: {service: api.example, port: 80, "
+          "includeAdditionalHeadersInCheck: {key: secret}}}]}")},
     {ISTIO("Sidecar", "default", "shop",
            "{egress: [{hosts: [\"./ratings.shop.svc.cluster.local\"]}]}"),
      ISTIO("Sidecar", "default", "shop", "{egress: [{hosts: [\"./*\"]}]}")},
@@ -481,6 +493,10 @@ TEST(an_unaffected_agent_keeps_its_view)
         change_set_clear(&touched);
         take(&r, &w.in, have_hosts_changed, &touched);
         find_touched(&r, &touched);
+        if (pick(&r, 16) == 0) { /* a host edits its services */
+            r.agents[6].services[1] = r.agents[pick(&r, 2)].services[0];
+            r.agents[6].is_touched = true;
+        }
         for (size_t i = 0; i < AGENTS; i++)
             follow(&r, &w, &r.agents[i]);
         CHECK_INT(r.current.catalog.service_count, w.c.service_count);
