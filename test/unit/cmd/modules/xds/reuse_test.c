@@ -254,6 +254,36 @@ TEST(any_change_gives_the_same_result_as_a_new_translation)
     }
 }
 
+#define FOR_HOSTS(hosts)                                                                           \
+    ENTRY("any",                                                                                   \
+          "  hosts: [any.example]\n  ports: [{number: 80, name: any}]\n  resolution: DNS\n")       \
+    RULE("DestinationRule", "api", "shop",                                                         \
+         "{host: any.example, trafficPolicy: {tls: {mode: SIMPLE}}}")                              \
+    RULE("VirtualService", "api", "shop",                                                          \
+         "{hosts: [" hosts "], gateways: [edge], http: [{route: [{destination: {host: "            \
+         "any.example}}]}]}")
+
+static bool verifies_host_header(const struct run *r, const char *cluster)
+{
+    const struct buf *text = map_get(&r->config.resources[XDS_CLUSTER], str_from(cluster));
+
+    CHECK(text);
+    return str_find(buf_str(text), STR("auto_san_validation"), &(size_t){0});
+}
+
+TEST(on_a_route_for_all_hosts_no_cluster_verifies_the_name_that_the_client_chose)
+{
+    struct run r = {.api = ENVOY_REST, .routes = STR_INIT(FOR_HOSTS("any.example"))};
+
+    (void)follow(&r);
+    CHECK(verifies_host_header(&r, "outbound|80||any.example|http1"));
+    r.routes = STR(FOR_HOSTS("'*'"));
+    (void)follow(&r);
+    CHECK(!verifies_host_header(&r, "outbound|80||any.example"));
+    CHECK(!verifies_host_header(&r, "outbound|80||any.example|http1"));
+    run_done(&r);
+}
+
 static uint64_t sum_of_listeners(const struct run *r)
 {
     const struct map_entry *e;
