@@ -125,14 +125,14 @@ static void gate_add(struct compiler *b, struct gate *gates, size_t *count, stru
     key = socket.n ? socket
                    : CONCAT(&b->tmp, str_of_uint(at.port, text), STR(" "), {(const char *)at.ip, at.family == 6 ? 16 : 4});
     place = map_get(by_address, key);
-    gate = place ? &gates[*place] : NULL;
-    if (gate && gate->kind != kind) {
+    gate = &gates[place ? *place : *count];
+    if (place && gate->kind != kind) {
         gate_conflict(b, g, "an older Gateway uses this port with another protocol");
         return;
     }
-    if (!gate) {
+    if (!place) {
         map_put(by_address, key, arena_copy(&b->tmp, count, sizeof(*count)));
-        gate = &gates[(*count)++];
+        (*count)++;
         *gate = (struct gate){.at = at, .socket = socket, .kind = kind};
     }
     gate->servers =
