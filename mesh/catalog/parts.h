@@ -66,7 +66,7 @@ enum endpoint_list catalog_endpoint_list(const struct workload *w);
 struct resource;
 struct resources;
 
-/* A decoded service, document or list of endpoints, shared by all catalogs that have the resource. */
+/* A decoded service, document or list of endpoints, shared by the catalogs with the resource. */
 struct read_resource {
     /* for a service, its first block follows the struct and usually suffices */
     struct arena arena;

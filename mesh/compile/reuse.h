@@ -4,7 +4,7 @@
  * Inputs:    a function first adds its arguments to a digest (inputs.h), and calls reuse_find().
  * Facts:     what it looks up while it compiles, such as the service with a host name, is recorded
  *            by the function that does the look-up. Each compilation sums the digests of all facts
- *            by their names. A part is kept if the sums for the names that it has read are the same.
+ *            by their names. A part is kept if the sums of the names that it read are the same.
  *            Names may share a sum, which only causes a needless compilation.
  * Claims:    a domain belongs to the first virtual host that claims it. A part is kept only if all
  *            its claims succeed, and have succeeded before.

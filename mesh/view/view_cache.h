@@ -43,7 +43,7 @@ struct view_cache {
     struct object **sidecars;  /* on the heap, in any order */
     size_t sidecar_count;
     bool has_variants; /* hosts may see one service in different ways */
-    /* Changes are counted. Each name has the number of its last one, in a slot that it may share. */
+    /* Changes are counted. Each name has the number of its last one; names may share a slot. */
     uint32_t changes, all_changed_at, *changed_at;
 };
 /* takes `former`, which may be NULL */

@@ -44,7 +44,7 @@ struct resource {
     enum sent sent;
     bool is_named; /* not only by the wildcard */
     uint8_t version[VERSION_BYTES];
-    /* The text that was found last: its str_hash(), which is much quicker to make, and its version. */
+    /* The text that was found last: its str_hash(), which is quick to make, and its version. */
     uint64_t found_hash;
     uint8_t found_version[VERSION_BYTES];
     bool is_looked_up; /* since the last invalidation, if it goes alone */

@@ -18,8 +18,8 @@ struct held {
 };
 
 void held_done(struct held *h); /* leaves it zeroed, which is the empty view */
-/* Bring it up to date, and send the changes to `io` unless that is NULL. Returns true if it has sent
- * any. */
+/* Bring it up to date, and send the changes to `io` unless that is NULL. Returns true if it has
+ * sent any. */
 bool held_update(struct held *h, struct publish *p, const struct viewer *v, struct io *io);
 /* The checksum by which both ends compare their views. */
 const char *held_sum(struct held *h);
