@@ -308,7 +308,7 @@ static void *grow_array(void *array, size_t count, size_t *cap, size_t size)
 }
 
 static bool read_workloads(struct sync_reading *r, struct str service, const struct node *list,
-                           struct str withdrawn, struct read_resource *to)
+                           struct str withdrawn, struct read_resource *to, size_t room)
 {
     for (const struct node *w = list ? list->first : NULL; w; w = w->next) {
         struct workload *one = read_workload(r, service, w);
@@ -318,7 +318,7 @@ static bool read_workloads(struct sync_reading *r, struct str service, const str
         one->withdrawn = withdrawn;
         if (withdrawn.n && node_text(w, "withdrawn").n)
             one->withdrawn = retain_text(r, w, "withdrawn");
-        to->workloads[to->workload_count++] = one;
+        NEXT_SLOT(to->workloads, to->workload_count, room) = one;
     }
     return true;
 }
@@ -332,7 +332,7 @@ static void add_endpoints(struct sync_reading *r, struct str service,
     for (size_t i = 0; i < from->workload_count; i++) {
         c->workloads =
             grow_array(c->workloads, c->workload_count, &r->workload_cap, sizeof(*c->workloads));
-        c->workloads[c->workload_count++] = from->workloads[i];
+        NEXT_SLOT(c->workloads, c->workload_count, r->workload_cap) = from->workloads[i];
     }
 }
 
@@ -355,7 +355,8 @@ static bool read_endpoints(struct sync_reading *r, struct str service, const str
         count += list->count;
     made->workloads = ARENA_ARRAY(r->into, count, struct workload *);
     for (size_t i = 0; i < COUNT(lists) && good; i++)
-        good = read_workloads(r, service, node_get(n, lists[i].name), lists[i].withdrawn, made);
+        good =
+            read_workloads(r, service, node_get(n, lists[i].name), lists[i].withdrawn, made, count);
     if (!good) {
         arena_done(&made->arena);
         mem_free(made);
