@@ -310,24 +310,11 @@ static void want_passed(struct view_builder *x, const struct object *gateway,
     }
 }
 
-static bool is_bound(const struct object *o, struct str gateway)
-{
-    struct map gateways = {0};
-    bool is;
-
-    if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
-        view_gateways_of(o, &gateways);
-    is = map_get(&gateways, gateway) != NULL;
-    map_done(&gateways);
-    return is;
-}
-
 static void put_gateway(struct view_builder *x, const struct local_service *svc, struct str key)
 {
     const struct object *gw = find_object_at(x, KIND_GATEWAY, key);
     const struct gateway *g = gw ? gw->spec : NULL;
-    const struct multimap_list rules =
-        view_cache_documents(x->cache, LIST_BOUND, STR_NONE, key, STR_NONE);
+    const struct multimap_list rules = multimap_get(&x->cache->bound, key);
 
     if (!gw)
         return;
@@ -339,7 +326,7 @@ static void put_gateway(struct view_builder *x, const struct local_service *svc,
     for (size_t i = 0; i < rules.count; i++) {
         const struct object *o = rules.items[i];
 
-        if (is_bound(o, key) && view_is_exported(x, o))
+        if (view_is_exported(x, o))
             want_object(x, PIECE_ROUTES, site_virtual_service(o) != NULL, o);
     }
 }

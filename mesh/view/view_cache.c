@@ -157,7 +157,7 @@ static void index_routes(struct view_cache *x, struct object *o, bool is_added)
     set_listed(x, list_key(LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE), o, is_added);
     view_gateways_of(o, &gateways);
     for (size_t i = 0; (e = map_each(&gateways, &i));)
-        set_listed(x, list_key(LIST_BOUND, STR_NONE, e->key, STR_NONE), o, is_added);
+        multimap_set(&x->bound, e->key, o, is_added);
     map_done(&gateways);
 }
 
@@ -261,6 +261,7 @@ void view_cache_free(struct view_cache *x)
     map_done(&x->host_classes);
     arena_done(&x->arena);
     multimap_done(&x->documents);
+    multimap_done(&x->bound);
     mem_free(x->sidecars);
     mem_free(x->changed_at);
     mem_free(x);

@@ -40,6 +40,7 @@ struct view_cache {
     struct map host_classes;   /* host class key -> struct host_class * */
     struct arena arena;
     struct multimap documents; /* see view_cache_documents */
+    struct multimap bound;     /* each of view_gateways_of() -> VirtualServices */
     struct object **sidecars;  /* on the heap, in any order */
     size_t sidecar_count;
     bool has_variants; /* hosts may see one service in different ways */
@@ -61,7 +62,6 @@ void host_class_done(struct host_class *a);
 enum document_list {
     LIST_GATEWAYS,
     LIST_VIRTUAL_SERVICES,
-    LIST_BOUND,              /* VirtualServices by each of view_gateways_of() */
     LIST_CLIENT_CREDENTIALS, /* DestinationRules with a credentialName */
     LIST_NAMESPACE, /* policies without a target, and ServiceEntries, that select all workloads */
     /* policies, Services and ServiceEntries by the first KEY, VALUE of their selector */

@@ -22,8 +22,7 @@ struct view_builder {
     struct map providers;   /* names of the extension providers that the host uses */
     size_t current_service; /* of the host, whose policies are being collected */
     bool wants_listings;
-    bool
-        has_sites; /* the piece is for a site, which needs the selectors of Services to tell versions */
+    bool has_sites;  /* the piece is for a site, which tells versions by the Services */
     bool is_reserve; /* Credentials are left out */
     struct arena arena;
 };
