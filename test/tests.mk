@@ -13,7 +13,8 @@
 # make quick        the layer check and the fast unit tests, without optimization; T=FOLDER selects a folder
 # make unit         unit tests and fuzz corpora; T="pki fuzz" selects folders; make asan and make tsan use sanitizers
 # make stories      simulation tests of connections (test/world/world.h)
-#                   For unit and stories, SLOW=no leaves out the programs of test/run/slow.txt, and SLOW=only the others
+#                   For unit and stories, SLOW=no leaves out the programs of test/run/slow.txt, and SLOW=only the
+#                   others. SOME=N takes N programs by SWEEP_SEED, and THREADS=1 the unit tests that start threads
 # make coverage     lines and branches by folder, for the tests in C that need no root and the simulation; it takes
 #                   T, SLOW and DEPTH (2)
 # make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
@@ -129,7 +130,12 @@ $(if $(filter unit coverage quick quick-tests,$(MAKECMDGOALS)),$(if $(CHOSEN),,$
 SLOW_TESTS := $(addprefix $(B)/test/,$(shell grep -v '^\#' test/run/slow.txt))
 $(if $(filter-out no only,$(SLOW)),$(error SLOW=$(SLOW): use SLOW=no or SLOW=only))
 by_speed    = $(if $(filter only,$(SLOW)),$(filter $(SLOW_TESTS),$1),$(filter-out $(if $(SLOW),$(SLOW_TESTS)),$1))
-UNITS      := $(call by_speed,$(CHOSEN))
+some_of     = $(if $(SOME),$(shell test/sweeps.py $(SOME) $1),$1)
+# A test that starts threads has one of these words, or includes a fixture that has one.
+OF_THREADS  = grep -rlE 'pthread_create|clock_thaw|offload_|crypto_submit|dns_thread|etcd_store' test/unit
+THREADED    = $(patsubst test/%.c,$(B)/test/%,$(shell $(OF_THREADS); \
+    $(OF_THREADS) --include='*.h' | xargs -n1 basename | grep -rlFf - test/unit))
+UNITS      := $(call some_of,$(call by_speed,$(if $(THREADS),$(filter $(THREADED),$(CHOSEN)),$(CHOSEN))))
 QUICK      := $(filter-out $(FUZZ) $(ROOT_TESTS) $(SLOW_TESTS),$(CHOSEN))
 
 unit: $(UNITS)
@@ -147,7 +153,7 @@ mutants:
 	$(Q)programs=$$($(MUTANTS) programs $(B) "$(M)") && $(MAKE) --no-print-directory $(JOBS) $$programs
 	$(Q)$(MUTANTS) run $(B) "$(M)" --compile $(CC) $(CFLAGS_ALL) --link $(LINK) $(LDFLAGS) --libraries $(TESTLIBS) -lcmocka
 
-stories: $(call by_speed,$(STORIES))
+stories: $(call some_of,$(call by_speed,$(STORIES)))
 	@$(RUN_PROGRAMS) $^
 
 # A cached object from another folder would write its counts there.

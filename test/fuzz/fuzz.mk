@@ -4,8 +4,7 @@
 
 FUZZ_SECONDS ?= 20
 FUZZ_NAMES    = $(patsubst network,$(shell grep -v '^\#' test/fuzz/network.txt),$(T))
-FUZZ_SOME     = $(if $(SOME),$(shell test/sweeps.py $(SOME) $(FUZZ)),$(FUZZ))
-FUZZ_CHOSEN   = $(if $(T),$(foreach n,$(FUZZ_NAMES),$(or $(filter %/fuzz_$n,$(FUZZ)),$(error T=$n: there is no such fuzzer))),$(FUZZ_SOME))
+FUZZ_CHOSEN   = $(if $(T),$(foreach n,$(FUZZ_NAMES),$(or $(filter %/fuzz_$n,$(FUZZ)),$(error T=$n: there is no such fuzzer))),$(call some_of,$(FUZZ)))
 FUZZ_PROGRAMS = $(FUZZ_CHOSEN:build/$(MODE)%=build/fuzz%)
 
 fuzz-programs:

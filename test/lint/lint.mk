@@ -29,7 +29,7 @@ endif
 
 # The compiler reports unused parameters, in the folders that do not allow them.
 lint: $(TIDY)
-	$(Q)/usr/bin/python3 -B test/lint/tidy.py build/lint $(if $(SOME),$$(test/sweeps.py $(SOME) $(TIDY:.o=.d)),$(TIDY:.o=.d)) \
+	$(Q)/usr/bin/python3 -B test/lint/tidy.py build/lint $(call some_of,$(TIDY:.o=.d)) \
 	    -- $(filter-out -MMD -MP $(PROBED),$(CFLAGS_ALL)) -Wno-unused-parameter \
 	    -DWEFT_COMMIT='"commit"' -DCONSOLE_FILES='"file"'
 	$(Q)test/lint/style.sh $(F)

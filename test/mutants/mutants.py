@@ -5,6 +5,7 @@ the unit tests use, so that the archive's own object is left out. The working tr
 """
 import concurrent.futures
 import dataclasses
+import functools
 import os
 import pathlib
 import re
@@ -15,6 +16,7 @@ import tempfile
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TABLE = ROOT / "test/mutants/guards.txt"
 TEST_SECONDS = 300
+QUICKLY = ["-w", "-O0", "-g0", "-U_FORTIFY_SOURCE"]
 ROW = re.compile(
     r"(?P<source>\S+\.c): (?P<title>.+)\n- (?P<before>.+)\n\+ ?(?P<after>.*)\n(?P<program>\S+) (?P<test>\w+)"
 )
@@ -88,13 +90,19 @@ def run(argv: list[str]) -> tuple[int, str]:
     return done.returncode, done.stdout.decode(errors="replace")
 
 
+@functools.cache
+def run_unchanged(program: pathlib.Path, test: str) -> tuple[int, str]:
+    """Many rows share a test."""
+    return run([str(program), test])
+
+
 def build_mutant(tools: Toolchain, guard: Guard, folder: pathlib.Path) -> str:
     """Makes folder/program. Returns the compiler's complaint, or the empty string."""
     source, unit, program = (str(folder / name) for name in ("mutant.c", "mutant.o", "program"))
     pathlib.Path(source).write_text(guard.mutate((ROOT / guard.source).read_text()))
     for argv in (
-        [*tools.compile, "-w", "-c", "-o", unit, source],
-        [*tools.compile, *tools.link, "-o", program, f"{tools.program(guard)}.o", unit, *tools.libraries],
+        [*tools.compile, *QUICKLY, "-c", "-o", unit, source],
+        [*tools.compile, *tools.link, "-s", "-o", program, f"{tools.program(guard)}.o", unit, *tools.libraries],
     ):
         code, output = run(argv)
         if code:
@@ -104,7 +112,7 @@ def build_mutant(tools: Toolchain, guard: Guard, folder: pathlib.Path) -> str:
 
 def judge(tools: Toolchain, guard: Guard) -> str:
     """Why the guard counts as not tested, or the empty string."""
-    code, output = run([str(tools.program(guard)), guard.test])
+    code, output = run_unchanged(tools.program(guard), guard.test)
     if code or f"OK ] {guard.test}\n" not in output:
         return f"{guard.test} does not pass with the guard in place:\n{output}"
     with tempfile.TemporaryDirectory(prefix="mutant-", dir=tools.build) as name:
