@@ -57,8 +57,7 @@ const struct labels *entitlement_gateway_selector(const struct labels *selector)
 bool entitlement_selects_gateway(const struct local_service *s, struct str ns,
                                  const struct labels *selector)
 {
-    return s->is_gateway && !model_is_only_listed(s) &&
-           (!selector || labels_match(&s->labels, selector)) &&
+    return model_is_gateway(s) && (!selector || labels_match(&s->labels, selector)) &&
            is_granted(s, ns, entitlement_gateway_selector(selector));
 }
 

@@ -32,8 +32,7 @@ static enum gateway_reach reach_of(const struct catalog_input *in, const struct 
 {
     enum gateway_reach reach = GATEWAY_OF_NOBODY;
 
-    /* A program that only makes calls is registered like a gateway. */
-    if (!s->is_gateway || labels_have_key(&s->labels, STR(CALLERS_LABEL)))
+    if (!model_is_gateway(s))
         return GATEWAY_OF_NOBODY;
     if (entitlement_selects_gateway(s, STR_NONE, NULL))
         return GATEWAY_OF_MESH;

@@ -617,9 +617,7 @@ static void put_sidecars(struct view_builder *x)
         view_put_object(&x->to, own);
     for (size_t i = 0; i < x->v->service_count; i++) {
         const struct local_service *s = &x->v->services[i];
-        const struct object *o = s->is_gateway && !model_has_callers(s) && !model_is_only_listed(s)
-                                     ? NULL
-                                     : view_sidecar(x, s->ns, &s->labels);
+        const struct object *o = model_is_gateway(s) ? NULL : view_sidecar(x, s->ns, &s->labels);
 
         if (o)
             view_put_object(&x->to, o);

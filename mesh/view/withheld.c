@@ -43,10 +43,9 @@ static struct multimap_list documents(const struct withheld_search *x, enum docu
     return view_cache_documents(x->cache, list, STR_NONE, STR_NONE, STR_NONE);
 }
 
-/* A program that only calls is registered like a gateway, but does not expect to be one. */
 static void require_role(struct withheld_search *x, const struct object *o)
 {
-    if (x->s->is_gateway && !model_has_callers(x->s) && !model_is_only_listed(x->s))
+    if (model_is_gateway(x->s))
         require(x, o, entitlement_gateway_selector(NULL));
 }
 
@@ -54,7 +53,7 @@ static void search_gateways(struct withheld_search *x)
 {
     struct multimap_list list = documents(x, LIST_GATEWAYS);
 
-    for (size_t i = 0; x->s->is_gateway && i < list.count; i++) {
+    for (size_t i = 0; model_is_gateway(x->s) && i < list.count; i++) {
         const struct object *o = list.items[i];
         const struct gateway *g = o->spec;
 

@@ -45,14 +45,15 @@ static struct labels declared(const struct local_service *svc, struct arena *a)
 
     for (size_t i = 0; i < svc->labels.count; i++)
         all.items[all.count++] = svc->labels.items[i];
-    if (svc->is_gateway)
+    if (model_is_gateway(svc))
         all.items[all.count++] = entitlement_gateway_selector(NULL)->items[0];
     return all;
 }
 
 static struct local_service service_of(const struct registry_workload *w, struct arena *a)
 {
-    struct local_service svc = {.ns = w->ns, .name = w->service, .is_gateway = w->port_count == 0};
+    struct local_service svc = {
+        .ns = w->ns, .name = w->service, .consul = w->consul, .is_gateway = w->port_count == 0};
 
     svc.labels = (struct labels){ARENA_ARRAY(a, w->label_count + 1, struct label), w->label_count};
     for (size_t i = 0; i < w->label_count; i++)

@@ -30,7 +30,7 @@ static void add_holder(struct holders *h, struct str ns, struct str name)
     ARRAY_PUSH(h->keys, h->count, h->cap, model_service_key(h->arena, ns, name));
 }
 
-/* Such a program is registered like a gateway, and must not keep the role from the first one. */
+/* 0.8.0 stored the role of a gateway for such a program. It must not keep that from a gateway. */
 static bool only_calls(const struct registry *r, const struct label_row *row)
 {
     size_t count;

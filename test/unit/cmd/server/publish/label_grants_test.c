@@ -4,6 +4,7 @@
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/registration.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/catalog/entitlement.h"
 #include "mesh/view/view_set.h"
 #include "store/records/label_rows.h"
 #include "test/unit/fixtures/server_world.h"
@@ -283,6 +284,28 @@ TEST(a_program_that_only_calls_leaves_the_role_to_the_first_gateway)
     offer(&m, edge, "edge", true, "");
     CHECK(is_sent(&m, edge, "gift.test"));
     server_close(&m);
+}
+
+TEST_WITH_MODULES(a_program_that_only_calls_gets_nothing_that_is_meant_for_gateways)
+{
+    for (size_t i = 0; i < COUNT(gifts); i++) {
+        struct server_world m;
+        struct str desk;
+
+        if (!strstr(gifts[i].documents, "kind: Gateway") && !strstr(gifts[i].grant, GATEWAY_LABEL))
+            continue;
+        server_open(&m);
+        desk = server_add_host(&m, "desk", "");
+        offer(&m, desk, "blog", true,
+              "\"role\":\"front\",\"version\":\"v2\",\"" CALLERS_LABEL "\":\"true\"");
+        CHECK(!text_has(status_of(&m, desk), GATEWAY_LABEL));
+        server_apply(&m, gifts[i].documents);
+        CHECK(!is_sent(&m, desk, "gift.test"));
+        CHECK(!text_has(status_of(&m, desk), "weft host grant"));
+        WORLD_OK(&m.w, change(&m, desk, gifts[i].grant, false)); /* as 0.8.0 has stored it */
+        CHECK(!is_sent(&m, desk, "gift.test"));
+        server_close(&m);
+    }
 }
 
 TEST(a_policy_applies_by_a_label_without_a_grant)
