@@ -251,6 +251,13 @@ def test_a_rule_that_is_created_after_a_rollout_gives_the_versions_its_tls(m):
     assert m["shop"].http(WEB).status == 503  # the application has no TLS
 
 
+def test_status_names_an_instance_that_is_in_no_subset(m):
+    hold(m, "v1")
+    assert "on host two is in no subset, so VirtualService default/web sends" in m.control.weft("status").stdout
+    hold(m, "v2")
+    assert "in no subset" not in m.control.weft("status").stdout
+
+
 def test_a_route_of_another_namespace_is_not_moved_beyond_its_grant(m):
     def grant(*names):
         m.apply(GRANT % ", ".join(f"{{group: '', kind: Service, name: {name}}}" for name in names))

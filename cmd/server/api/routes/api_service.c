@@ -10,6 +10,7 @@
 #include "mesh/analysis/service_access.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
+#include "mesh/catalog/unrouted.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
@@ -375,6 +376,22 @@ void api_note_open_services(const struct server_state *s, struct problems *p)
             "suggest %.*s writes one for its callers; if it is meant to be open, run weft "
             "allow '*' %.*s --keep",
             STR_ARG(shown), STR_ARG(names[0]), STR_ARG(names[0]));
+    arena_done(&a);
+}
+
+/* ---- instances that routes leave out ---- */
+
+void api_note_unrouted(const struct server_state *s, struct problems *p)
+{
+    struct arena a = {0};
+    const struct unrouted x = unrouted_find(publish_catalog(s->publish), &a);
+
+    if (x.workload)
+        problems_note(p,
+                      "service %.*s/%.*s on host %.*s is in no subset, so %.*s sends it no calls: "
+                      "give it the version of the other instances, or change that route",
+                      STR_ARG(x.service->ns), STR_ARG(x.service->name), STR_ARG(x.workload->host),
+                      STR_ARG(object_label(&a, &x.route->meta)));
     arena_done(&a);
 }
 

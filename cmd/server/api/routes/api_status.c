@@ -23,6 +23,7 @@ static void write_problems(const struct api_call *c, struct json_writer *w)
 
     server_problems(c->api, peer_query_hosts(c->peer_query), &p);
     api_note_open_services(c->server, &p);
+    api_note_unrouted(c->server, &p);
     api_servers_problems(c->api, c->peer_query, &p);
     peer_query_add_problems(c->peer_query, &p);
     json_strs(w, "problems", p.problems.items, p.problems.count);

@@ -92,6 +92,8 @@ struct problems;
 void api_get_service(struct api_call *c);
 /* Add a note if some services have policies, and every member may call another. */
 void api_note_open_services(const struct server_state *s, struct problems *p);
+/* Add a note if an instance is in no subset, and a route leads only to subsets. */
+void api_note_unrouted(const struct server_state *s, struct problems *p);
 /* Write the member lastInstances: the services that only this host serves, with their callers. */
 void api_write_last_instances(struct api_call *c, struct str host_id, struct json_writer *w);
 /* Return these services as a list of NAMESPACE/NAME, before a change of the host. */
