@@ -11,6 +11,7 @@
 #include "cmd/agent/certs/user_folder.h"
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
+#include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/cli/module.h"
 #include "cmd/cli/output.h"
@@ -51,6 +52,7 @@ static int ask_membership(struct leave *l, struct err *err)
 {
     struct key *key = key_load(arena_printf(&l->arena, "%s/host.key", l->agent_dir).p, err);
     char *pem = arena_alloc(&l->arena, KEY_PEM_MAX);
+    struct state_dir *files = state_dir_new(l->agent_dir);
     struct node *answer = NULL;
     struct buf text;
     int rc = -1;
@@ -60,6 +62,7 @@ static int ask_membership(struct leave *l, struct err *err)
         goto out;
     l->caller =
         (struct member_caller){.member = &l->member, .roots = arena_str(&l->arena, buf_str(&text))};
+    learned_servers_load(files, l->member.host_id, &l->caller.learned);
     buf_clear(&text);
     if (recovery_write_request(str_from(l->member.host_id), key, &text, err))
         goto out;
@@ -73,6 +76,7 @@ static int ask_membership(struct leave *l, struct err *err)
     }
 out:
     buf_done(&text);
+    state_dir_free(files);
     key_free(key);
     return rc;
 }

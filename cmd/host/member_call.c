@@ -10,6 +10,15 @@
 
 #define CALL_MS 30000
 
+static bool is_learned(const struct learned_servers *l, const char *address)
+{
+    for (size_t i = 0; i < l->count; i++) {
+        if (strcmp(l->addresses[i], address) == 0)
+            return true;
+    }
+    return false;
+}
+
 int member_call(struct member_caller *c, const char *path, struct str body, struct arena *a,
                 struct node **out, struct err *err)
 {
@@ -30,8 +39,11 @@ int member_call(struct member_caller *c, const char *path, struct str body, stru
     buf_init(&server, ERR_TEXT_MAX);
     identity_server(&server, str_from(c->member->trust_domain));
     r.expect_uris = buf_str(&server);
-    for (size_t i = 0; r.tls && rc && i < c->member->server_count; i++) {
-        r.server.name = c->member->servers[i];
+    for (size_t i = 0; r.tls && rc && i < c->learned.count + c->member->server_count; i++) {
+        r.server.name = i < c->learned.count ? c->learned.addresses[i]
+                                             : c->member->servers[i - c->learned.count];
+        if (i >= c->learned.count && is_learned(&c->learned, r.server.name))
+            continue;
         buf_clear(&answer);
         if (fetch_wait(&r, &c->status, &answer, err) == 0)
             rc = 0;

@@ -2,10 +2,12 @@
 #pragma once
 
 #include "cmd/agent/config/settings.h"
+#include "cmd/agent/state/learned_servers.h"
 #include "mesh/format/node.h"
 
 struct member_caller {
     const struct agent_member *member;
+    struct learned_servers learned; /* are tried before those of `member` */
     struct str roots;
     struct str chain, key; /* in PEM; empty: the request has no certificate */
     unsigned status;       /* of the last response; 0: there was none */

@@ -413,6 +413,7 @@ def test_a_host_follows_when_all_servers_are_replaced():
         stays.start_agent()
         wait_until("it finds the server after a restart", lambda: servers.server_of(stays) is second)
         assert "does not answer" not in stays.weft("doctor").stdout
+        assert "has left" in succeed(stays.weft("leave"))
 
 
 @long
