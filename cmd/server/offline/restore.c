@@ -44,6 +44,7 @@ struct restore {
     bool has_authority;    /* in `files` */
     bool has_another_root; /* than the state that it replaces */
     bool has_ini;          /* on this machine */
+    bool loses_copies;     /* that file lacks the backup's backup_command */
     bool needs_passphrase;
     bool used_etcd; /* the backup, or the state that it replaces */
     bool replaces_copy;
@@ -171,6 +172,7 @@ static int read_settings(struct restore *r, struct err *err)
         (ini && same_mesh(r, &theirs, err)))
         return -1;
     r->state = r->settings.state_dir;
+    r->loses_copies = ini && theirs.backup_command && !r->settings.backup_command;
     if (wanted && strcmp(wanted, r->state) != 0)
         return err_set(err, ERR_CONFLICT, "%s has state_dir = %s: change it there", r->ini,
                        r->state);
@@ -546,6 +548,10 @@ static void report(const struct restore *r)
     printf("  restored  %s/%s%s\n", r->state, SERVER_DATABASE,
            r->carried.keeps_authority ? "; the authority stays as it was" : " and " SERVER_CA "/");
     printf("  %s   %s\n", r->has_ini ? "kept   " : "created", r->ini);
+    if (r->loses_copies)
+        puts("  needs     backup_command in that file: the backup's server.ini had one, and "
+             "without\n"
+             "            it no backup leaves this machine");
     if (r->carried.ledger.hosts)
         printf("  joined    %zu host(s) after the backup was made: they stay members\n",
                r->carried.ledger.hosts);
@@ -574,7 +580,9 @@ static void report(const struct restore *r)
                "            The way back to the others: weft server join TOKEN --replace --start\n",
                r->kept);
     else if (r->kept)
-        printf("  before    %s, the way back: weft restore %s\n", r->kept, r->kept);
+        printf("  before    %s, the way back: weft restore %s\n"
+               "            and then weft agree, if weft status asks for it\n",
+               r->kept, r->kept);
     if (r->used_etcd)
         printf("  alone     the mesh used etcd, and this server does not: all other servers must\n"
                "            stay stopped. Then run weft server move --to etcd (your own etcd needs "

@@ -91,6 +91,17 @@ def test_a_backup_is_all_that_a_new_machine_needs(s):
     assert s.api("POST", "/v1/tokens", {})[1]["token"].split(".")[1] == pin, "another authority"
 
 
+def test_a_restore_says_that_the_settings_which_it_keeps_copy_no_backup(s):
+    ini, backup = s.config / "server.ini", s.dir / "weft.backup"
+    plain = ini.read_text()
+    ini.write_text(f"{plain}[server]\nbackup_command = true\n")
+    weft(s, "backup", backup)
+    s.kill()
+    assert "backup_command" not in s.weft("restore", backup).stdout
+    ini.write_text(plain)
+    weft(s, "restore", backup, says="needs     backup_command")
+
+
 def test_a_backup_of_another_mesh_is_refused_and_changes_nothing(s):
     s.kill()
     with Lone() as other:
