@@ -612,7 +612,9 @@ static void answered(void *arg, const struct fetch_answer *answer, const struct 
     } else if (answer->status != 200) {
         log_warn("certificates were not renewed, trying again: the server answered %u: %.*s",
                  answer->status, STR_ARG(str_sub(answer->body, 0, 300)));
-        report_refusal(c, STR("this host"), answer->body);
+        report_refusal(c, STR("this host"),
+                       json_read(answer->body, &a, &root, &bad) ? answer->body
+                                                                : node_text(root, "detail"));
         schedule(c, true);
         if (c->is_shut_out) /* without a certificate there is no session */
             coverage_on_shut_out(c->agent->coverage);

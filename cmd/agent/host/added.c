@@ -185,8 +185,8 @@ static const char *write_keys(const struct service_name *n, const struct node *k
         buf_printf(out, "instance = %.*s\n", STR_ARG(n->instance));
     for (const struct node *k = keys->first; k; k = k->next) {
         if (!is_key(k->key))
-            return "a key is none of services.d; namespace and instance are parts of the service's "
-                   "name";
+            return "a key is not one of services.d; write the namespace and the instance in the "
+                   "name, as in shop/web@blue";
         if (k->kind == NODE_MAP || k->kind == NODE_LIST || k->kind == NODE_NULL)
             return "each value is a text, a number, true or false";
         buf_printf(out, "%.*s = ", STR_ARG(k->key));

@@ -1,5 +1,7 @@
 #include "cmd/agent/state/coverage.h"
 
+#include <stdio.h>
+
 #include "cmd/agent/disk/state_file.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/transition_plan.h"
@@ -364,13 +366,14 @@ void coverage_problems(const struct coverage *c, struct problems *p)
     for (size_t i = 0; c && i < c->agent->local.service_count; i++) {
         const struct local_service *s = &c->agent->local.services[i];
         enum coverage_status status = coverage_of_port(c, s);
+        char port[64];
 
+        (void)snprintf(port, sizeof(port), ", and its port %u stays as it was", s->port);
         if (s->is_tentative && agent_is_refused(c->agent, s))
             problems_add(p, s->consul.n ? PROBLEM_CONSUL_API : PROBLEM_SERVICE_REFUSED,
-                         "service %.*s/%.*s is not in the mesh, and its port %u stays as it was, "
-                         "because the server refuses it: correct the cause that weft status shows "
-                         "on the server",
-                         STR_ARG(s->ns), STR_ARG(s->name), s->port);
+                         "service %.*s/%.*s is not in the mesh%s, because the server refuses it: "
+                         "correct the cause that weft status shows on the server",
+                         STR_ARG(s->ns), STR_ARG(s->name), s->port ? port : "");
         if (c->omits(c->agent->owner, s) || status == COVERAGE_KNOWN ||
             (status == COVERAGE_AWAITED && !c->is_server_away))
             continue;

@@ -378,7 +378,8 @@ static const struct flag flags[] = {
      "How long to hold calls, to wait for health after the command, and to wait for other "
      "instances that are down or for a server (default 2m)."},
     {"watch", 'w', FLAG_TEXT, "DURATION",
-     "How long it must stay healthy and serve its calls (default 30s)."},
+     "How long it must stay healthy and serve its calls (default 30s). Too few calls for a "
+     "verdict prolong it."},
     {"force", 0, FLAG_SWITCH, NULL,
      "Do not wait for a turn, even if other instances are down or their deploy has failed. It also "
      "replaces a deploy on this host whose command has ended."},
