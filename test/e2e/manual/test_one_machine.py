@@ -6,9 +6,9 @@ import threading
 
 import pytest
 from fixtures import one_machine
-from fixtures.guides import matches
+from fixtures.guides import GUIDES, matches
 from machine import Site
-from mesh import Mesh, binary, wait_until
+from mesh import APP, Mesh, binary, wait_until
 
 pytestmark = pytest.mark.takes_long
 
@@ -81,3 +81,45 @@ def test_a_visitor_of_django_sees_no_error_and_no_bad_version():
         assert one_machine.deploys(box) == one_machine.DEPLOYS
         assert box.run("su ci -c 'sudo -n weft deploy shop -- id'").returncode == 1
         box.must("weft", "status")
+
+
+def test_the_site_returns_on_a_new_machine():
+    recipe = (GUIDES / "one-machine.md").read_text().split("## If the machine is lost")[1].split("\n#")[0]
+    with Mesh() as m:
+        box, backup = m.server().app("shop", 8000, APP, NAME="shop"), m.dir / "weft.backup"
+        cert, key = box.dir / "shop.crt", box.dir / "shop.key"
+
+        def weft(*argv):
+            done = box.weft(*argv)
+            assert done.returncode == 0, done.stdout + done.stderr
+            return done.stdout
+
+        def join(printed):
+            token = re.search(r"weft1\.\S+", printed)[0]
+            weft("join", token, "--name", "box", "--gateway", "--service", "shop:8000:http")
+            box.start_agent()
+
+        def is_served():
+            at = f"{one_machine.SITE}:443:{box.ip4}"
+            return box.curl("-f", "--cacert", cert, "--resolve", at, f"https://{one_machine.SITE}/").returncode == 0
+
+        names = ("-subj", "/CN=shop", "-addext", f"subjectAltName=DNS:{one_machine.SITE}")
+        box.run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", *names, "-out", cert, "-keyout", key)
+        join(weft("token", "create"))
+        weft("credential", "create", "shop", "--cert", cert, "--key", key)
+        weft("publish", one_machine.SITE, "--to", "shop", "--credential", "shop")
+        weft("backup", backup)
+        box.agent.stop()
+        m.server_process.stop()
+        weft("agent", "release", "--all")
+        for folder in box.state, box.config:
+            shutil.rmtree(folder)
+            folder.mkdir()
+        assert not is_served()
+
+        weft("restore", backup)
+        m.start_server()
+        printed = [weft(*words.split()) for words in re.findall("`weft (.*?)`", recipe) if words != "service add"]
+        join(printed[-1])
+        wait_until("the site is served", is_served)
+        wait_until("all is well", lambda: box.weft("status").returncode == 0)
