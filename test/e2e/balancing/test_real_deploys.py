@@ -55,13 +55,13 @@ def site_of(count, modules):
     with machine.Site(installs=False) as site:
         app = shutil.copytree(APPS / "deployed", site.dir / "app")
         shutil.copy(APPS / "grpc_peer.js", app)
-        (app / "node_modules").symlink_to((modules / "node_modules").resolve())
         subprocess.run(["javac", app / "App.java"], check=True)
         control, *site.webs = site.host_list("control", *(f"web{n}" for n in range(1, count + 1)))
         for host in (control, *site.webs):
             shutil.copy(binary(), host.path("/root/weft"))
             host.must("/root/weft install && rm /root/weft")
-            shutil.copytree(app, host.path("/srv/app"), symlinks=True)
+            shutil.copytree(app, host.path("/srv/app"))
+            shutil.copytree(modules / "node_modules", host.path("/srv/node_modules"))  # it may not see this tree
         site.server()
         for host in site.webs:
             host.join(services=",".join([*PROGRAMS, "api", "shop"]))

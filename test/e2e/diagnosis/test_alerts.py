@@ -181,7 +181,8 @@ def test_one_alert_names_the_cause(shops, incident):
     s = shops[incident.story]
 
     def is_alone():
-        found = s.alerts(f'severity=~"critical|{incident.severity}"')
+        # That alert is pending until the first daily backup of a new mesh. The next assertion sees if it fires.
+        found = s.alerts(f'severity=~"critical|{incident.severity}", alertname!="WeftBackupOld"')
         wanted = {"alertname": incident.alert, "severity": incident.severity, **incident.labels}
         wanted |= {"alertstate": "firing"} if IS_LONG else {}
         if len(found) != 1 or not wanted.items() <= found[0].items():
