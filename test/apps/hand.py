@@ -82,7 +82,8 @@ def do_many(url, count, threads, headers, timeout):
 
 
 class Load:
-    def __init__(self, url, threads, headers):
+    def __init__(self, url, threads, headers, pause):
+        self.pause = pause
         self.total, self.statuses, self.errors, self.apps = 0, {}, [], {}
         self.lock, self.stopping = threading.Lock(), threading.Event()
         self.workers = [threading.Thread(target=self.work, args=(url, headers)) for _ in range(threads)]
@@ -91,7 +92,7 @@ class Load:
 
     def work(self, url, headers):
         c, path = connection(url, PATIENCE)
-        while not self.stopping.is_set():
+        while not self.stopping.wait(self.pause):
             a = exchange(c, path, "GET", headers)
             with self.lock:
                 self.total += 1
@@ -117,8 +118,8 @@ class Load:
 LOADS = []
 
 
-def do_load_start(url, threads, headers):
-    LOADS.append(Load(url, threads, headers))
+def do_load_start(url, threads, headers, pause):
+    LOADS.append(Load(url, threads, headers, pause))
     return len(LOADS) - 1
 
 

@@ -26,9 +26,11 @@ import plain_app  # noqa: E402
 import refusals  # noqa: E402
 import sweeps  # noqa: E402
 from failures import Failures  # noqa: E402
-from mesh import APP, BACKENDS, ON_ENVOY, Mesh, adapters, binary, lacks_modules  # noqa: E402
+from mesh import APP, BACKENDS, ON_ENVOY, Load, Mesh, adapters, binary, lacks_modules  # noqa: E402
 
 IS_LONG = "CHECK_LONG" in os.environ
+# Without a pause, a load takes a whole core for the minutes of a long case.
+Load.pause = sweeps.size(0.01, 0) if IS_LONG else 0
 
 # The user's proxy is for downloads alone. Hosts have an environment of their own, but some tests call from this process.
 DIRECT = ["localhost,127.0.0.1,::1,.test", os.environ.get("no_proxy"), os.environ.get("NO_PROXY")]

@@ -536,7 +536,7 @@ class Host:
         return self.hand("resolve", name=name, family=family)
 
     def load(self, url, threads=2, headers=None):
-        return Load(self, self.hand("load_start", url=url, threads=threads, headers=headers or {}))
+        return Load(self, self.hand("load_start", url=url, threads=threads, headers=headers or {}, pause=Load.pause))
 
 
 class Answer:
@@ -560,6 +560,7 @@ class Load:
     """Requests in the background, one after another on each thread."""
 
     running: set["Load"] = set()
+    pause = 0.0  # seconds between the requests of a thread
 
     def __init__(self, host, number):
         self.host, self.number = host, number

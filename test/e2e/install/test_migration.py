@@ -18,6 +18,7 @@ PROGRAMS = ALL if IS_LONG else FEW
 PLACES = {} if IS_LONG else {"app": "pg2", "rd1": "pg1", "rd2": "pg2", "mail": "web"}  # several on one machine
 MACHINES = [h for h in HOSTS if h not in PLACES and (IS_LONG or h not in ("my1", "my2", "cache", "mq"))]
 REQUESTS = sweeps.size(3, 20) if IS_LONG else 3  # of each case, after each change
+PAUSE = sweeps.size(0.3, 0.1) if IS_LONG else 0.1  # seconds between them, unless the case has its own
 WAITED = 5000  # milliseconds: what a proxy waits for first bytes that do not come
 STRICT = (ROOT / "docs/examples/strict.yaml").read_text()
 
@@ -27,7 +28,7 @@ class Load:
 
     def __init__(self, machine, cases):
         write(machine, "/root/load.py", (APPS / "load.py").read_text())
-        write(machine, "/root/cases.json", json.dumps(cases))
+        write(machine, "/root/cases.json", json.dumps([{"every": PAUSE, **case} for case in cases]))
         self.process = Process(
             machine,
             "load",
