@@ -20,6 +20,9 @@ class Reader:
         self.site, self.token = site, ""
 
     def install(self, host, names):
+        if "redis-server" in names:  # its unit forbids the libraries of a compiler outside /usr
+            host.must("mkdir", (folder := "/etc/systemd/system/redis-server.service.d"))
+            host.path(f"{folder}/libraries.conf").write_text("[Service]\nNoExecPaths=\n")
         host.install(*names)
         # A machine starts no service that it has inherited.
         for name in {"postgresql", "redis-server", "nginx"} & set(names):
