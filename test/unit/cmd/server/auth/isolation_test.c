@@ -502,3 +502,27 @@ TEST_WITH_MODULES(no_document_of_an_editor_reaches_another_team)
             fail_msg("%u documents of the kind %s were accepted", accepted[k->id], k->name);
     }
 }
+
+/* Random documents seldom have both the gateway and a rule for connections. */
+TEST_WITH_MODULES(a_tcp_rule_of_an_editor_takes_only_its_own_names_of_a_shared_server)
+{
+    static const char route[] = NETWORKING("VirtualService", IN("shop", "aa"),
+                                           "{hosts: [shop.test], gateways: [istio-system/shared], "
+                                           "tcp: [{match: [{port: 8080}], " TO("web") "}]}");
+    struct teams t = {0};
+    struct buf before, after;
+
+    buf_init(&before, TEXT_BYTES);
+    buf_init(&after, TEXT_BYTES);
+    open_teams(&t);
+    observe(&t, &before);
+    change_init(&t.m.change, &t.arena);
+    t.m.change.namespaces = STR("shop,default");
+    CHECK_INT(server_commit(&t.m, route), CHANGE_DONE);
+    observe(&t, &after);
+    compare(buf_str(&before), buf_str(&after), 0, str_from(route));
+    arena_done(&t.arena);
+    server_close(&t.m);
+    buf_done(&after);
+    buf_done(&before);
+}
