@@ -16,7 +16,8 @@ from scheduler import Job
 
 VARIABLES = re.compile(
     r"(WEFT|ENVOY|ISTIO|COMPANY|RESTART|PYTEST|FUZZ|SIM|MBEDTLS|.SAN|UBSAN)_\w+|\w+_(SEED|SECONDS|HOURS|ROUNDS|UNITS)"
-    r"|\w*FLAGS|CI|CC|LDLIBS|OPTIMIZE|MODE|ACCEL|GUIDED|\w*TLS|ARCHES|SEEDS|RESTARTS|SERVERS|SLOW|SOME|THREADS|NEW|[FMT]"
+    r"|\w*FLAGS|CI|CC|LDLIBS|OPTIMIZE|MODE|ACCEL|GUIDED|\w*TLS|ARCHES|SEEDS|RESTARTS|SERVERS|SLOW|SOME|NEW|[FMT]"
+    r"|THREADS"
 )
 LIST_FILES = "git ls-files -z --cached --others --exclude-standard"
 INSTALLED = "uname -srm; dpkg-query -W; go version; node --version; java -version"
