@@ -87,6 +87,8 @@ override LDFLAGS += $(ACCELERATED:%=-Wl$(comma)--wrap=mbedtls_%)
 # What mbedTLS has no option for, in pki/mbedtls and proxy/wire/mbedtls.
 override LDFLAGS += $(foreach f,x509_crt_parse_der x509_crt_verify_restartable ssl_read_record \
     ssl_write_sig_alg_ext,-Wl$(comma)--wrap=mbedtls_$f)
+# mbedTLS may have been built by a gcc with a newer assembler. Relaxing its "push", Debian 12's ld makes that a "call".
+override LDFLAGS += $(if $(findstring clang,$(CC)),-Wl$(comma)--no-relax)
 endif
 
 OPTIMIZE      ?= -O2 -g
