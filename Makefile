@@ -104,7 +104,7 @@ CFLAGS_ALL     = -std=gnu2x -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_R
 # The code that a call passes. GUIDED=1 optimizes it as a whole, and with a profile; that needs gcc and -O2.
 HOT       := $(filter $(shell grep -v '^\#' test/world/guided.txt),$(SRC))
 IS_GUIDED := $(if $(filter 1,$(GUIDED)),$(if $(filter -O2,$(FLAGS_$(MODE))),$(if $(findstring clang,$(shell $(CC) --version)),,yes)))
-$(if $(filter 1,$(GUIDED)),$(if $(IS_GUIDED),,$(info note: only gcc with -O2 uses the profile, so this build has none)))
+$(if $(filter 1,$(GUIDED)),$(if $(IS_GUIDED),,$(shell echo "note: only gcc with -O2 uses the profile, so this build has none" >&2)))
 # The build without a profile shows the warnings.
 WHOLE     := -w -flto=auto -fno-plt --param hot-bb-count-ws-permille=999
 LINKED    := $(if $(IS_GUIDED),$(WHOLE) \
