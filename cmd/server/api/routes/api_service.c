@@ -389,7 +389,7 @@ void api_note_unrouted(const struct server_state *s, struct problems *p)
     if (x.workload)
         problems_note(p,
                       "service %.*s/%.*s on host %.*s is in no subset, so %.*s sends it no calls: "
-                      "give it the version of the other instances, or change that route",
+                      "if it should get some, check its version, or change that route",
                       STR_ARG(x.service->ns), STR_ARG(x.service->name), STR_ARG(x.workload->host),
                       STR_ARG(object_label(&a, &x.route->meta)));
     arena_done(&a);
