@@ -94,7 +94,7 @@ def test_a_second_instance_is_registered_by_command_and_removed(web):
         (["web@b", "port=8080"], "its port is another service's already"),
         (["b", "prt=8080"], 'did you mean "port"'),
         (["b", "port=1\n[service c]\nport = 2"], "whole number"),
-        (["b", "[service c] x=1", "port=1"], "none of services.d"),
+        (["b", "[service c] x=1", "port=1"], "not one of services.d"),
         (["../b", "port=1"], "lower case letters"),
     ],
 )
