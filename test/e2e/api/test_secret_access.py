@@ -292,6 +292,33 @@ def test_the_header_of_an_authorizer_follows_the_policy_that_uses_it(s):
     wait_until("the host loses it", lambda: not is_stored())
 
 
+def test_a_service_without_a_port_gets_only_the_key_of_a_rule_that_selects_it(s):
+    pair = s.key_pair("key for gateways")
+    marker = s.markers.pop("key for gateways")
+    job = s.m.host("job").service("job", 0, run_as="nobody").join()
+    s.m.wait_service(job, "http://other:8080/")  # a host gets the keys for the services that it calls
+
+    def has_key(host):
+        return any(marker in text for text in files(host.settle().state).values())
+
+    def rule(**more):
+        spec = {"host": "other", "trafficPolicy": {"tls": {"mode": "MUTUAL", "credentialName": "shared"}}, **more}
+        head = {"apiVersion": "networking.istio.io/v1", "kind": "DestinationRule", "metadata": {"name": "shared"}}
+        return {**head, "spec": spec}
+
+    server = {"port": {"number": 9444, "name": "https", "protocol": "HTTPS"}, "hosts": ["www.test"]}
+    server["tls"] = {"mode": "SIMPLE", "credentialName": "shared"}
+    s.m.apply(as_yaml([document("Credential", "shared", pair), document("Gateway", "shared", {"servers": [server]})]))
+    s.m.apply(as_yaml([rule()]))
+    wait_until("the gateway has the key", lambda: has_key(s.m["edge"]))
+    wait_until("the rule is stored", lambda: any("MUTUAL" in text for text in files(job.state).values()))
+    assert not has_key(job)
+    s.m.apply(as_yaml([rule(workloadSelector={"matchLabels": {"app": "job"}})]))
+    wait_until("the selected service has the key", lambda: has_key(job))
+    for kind in "destinationrule", "gateway", "credential":
+        s.m.delete(kind, "shared")
+
+
 def is_in_memory(process, marker):
     """Large regions are skipped: only a sanitizer has them, for its own records."""
     folder = pathlib.Path(f"/proc/{process.pid}")

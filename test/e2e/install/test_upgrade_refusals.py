@@ -143,6 +143,7 @@ def test_upgrade_check_names_what_a_step_may_concern(monkeypatch):
     of_web = {"selector": {"matchLabels": {"app": "web"}}}
     script = {**of_web, "lua": {"inlineCode": "function envoy_on_request(h) end"}}
     deny = {**of_web, "action": "DENY", "rules": [{"from": [{"source": {"principals": ["*/sa/web"]}}]}]}
+    originated = {"host": "example.test", "trafficPolicy": {"tls": {"mode": "MUTUAL", "credentialName": "client"}}}
 
     def check(host):
         return " ".join(host.run(new, "upgrade", "check").stdout.split())
@@ -153,6 +154,7 @@ def test_upgrade_check_names_what_a_step_may_concern(monkeypatch):
         for group, kind, spec in (
             ("extensions.istio.io/v1alpha1", "TrafficExtension", script),
             ("security.istio.io/v1", "AuthorizationPolicy", deny),
+            ("networking.istio.io/v1", "DestinationRule", originated),
         ):
             m.apply(json.dumps({"apiVersion": group, "kind": kind, "metadata": {"name": "a"}, "spec": spec}))
         for said in check(control), check(web.settle()):
@@ -165,6 +167,7 @@ def test_upgrade_check_names_what_a_step_may_concern(monkeypatch):
         with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd="/") as application:
             application.stdout.readline()
             assert "Check web, user 52011." in check(web)
+        assert "of a DestinationRule without a selector? Check DestinationRule default/a." in check(control)
         assert "by their identity (AuthorizationPolicy default/a)." in check(control)
         assert "Calls can fail" not in check(bare.settle())
 
