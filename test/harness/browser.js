@@ -4,6 +4,7 @@ const readline = require("readline");
 const { chromium } = require("playwright-core");
 
 const AXE = fs.readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
+const SHOWN = "`${document.body.innerText.slice(0, 3000)}\\nstate: ${document.querySelector('.view')?.dataset.state}`";
 const tabs = [];
 let browser;
 
@@ -28,7 +29,11 @@ async function open({ patience, ...options }) {
 
 const commands = {
   close: ({ page }) => page.context().close(),
-  goto: async ({ page }, url) => void (await page.goto(url)),
+  // A console that is already open reloads itself for a link that signs in, after page.goto() has returned.
+  async goto({ page }, url) {
+    const reloads = url.startsWith(`${page.url().split("#")[0]}#login=`);
+    await Promise.all([reloads && page.waitForEvent("load"), page.goto(url)]);
+  },
   reload: async ({ page }) => void (await page.reload()),
   click: ({ page }, selector) => page.locator(selector).first().click(),
   fill: ({ page }, selector, text) => page.locator(selector).fill(text),
@@ -70,8 +75,8 @@ async function main() {
       const result = name === "open" ? await open(...args) : await commands[name](tabs[tab], ...args);
       console.log(JSON.stringify({ result: result ?? null }));
     } catch (error) {
-      const shown = await tabs[tab]?.page.evaluate("document.body.innerText.slice(0, 3000)").catch(() => "");
-      console.log(JSON.stringify({ failed: `${error.message}\nerrors: ${tabs[tab]?.errors}\nthe page shows:\n${shown}` }));
+      const shown = await tabs[tab]?.page.evaluate(SHOWN).catch(() => "");
+      console.log(JSON.stringify({ failed: `${error.message}\nthe page shows:\n${shown}\nerrors: ${tabs[tab]?.errors}` }));
     }
   }
   await browser?.close();
