@@ -5,8 +5,13 @@ set -u
 
 . ./facts.sh
 
+# Weights choose each real server in turn. Round robin would not: a client that is slow to send costs a second connection.
 balanced() { # HOST
-    for _ in 1 2 3 4; do get "$1" 10.78.0.100:8080 10; done | sort -u | xargs
+    for weight in 1 0; do
+        ipvsadm -e -t 10.78.0.100:8080 -r 10.78.0.1 -g -w $weight
+        ipvsadm -e -t 10.78.0.100:8080 -r 10.78.0.4 -g -w $((1 - weight))
+        for _ in 1 2; do get "$1" 10.78.0.100:8080 10; done
+    done | uniq | xargs
 }
 reaches_both() { # HOST
     [ "$(balanced "$1")" = "guest real" ]
