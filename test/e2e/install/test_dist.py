@@ -272,6 +272,7 @@ def test_a_clone_in_another_folder_gives_the_same_bytes(tmp_path):
 def test_arm64_serves_under_glibc_2_28(library, tmp_path):
     program = tmp_path / "weft"
     emulated = one("*-aarch64", library)
-    program.write_text(f'#!/bin/sh\nexec qemu-aarch64-static -L {WORK}/aarch64/toolchain/glibc {emulated} "$@"\n')
+    qemu = "qemu-aarch64-static -cpu max,pauth-impdef=on"  # the standard cipher of pointer authentication is very slow
+    program.write_text(f'#!/bin/sh\nexec {qemu} -L {WORK}/aarch64/toolchain/glibc {emulated} "$@"\n')
     program.chmod(0o755)
     pytest_with(program, "agent/test_standalone.py")
