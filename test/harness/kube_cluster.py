@@ -24,7 +24,7 @@ from mesh import NAMESERVER, NETNS_ETC, ROOT, Failed, Host, Mesh, binary, wait_u
 
 Json = dict[str, Any]
 
-KUBERNETES = "kubernetes-server=1.34.3"
+KUBERNETES = "1.34.3"
 ISTIO_FILES = ("pilot-discovery", "pilot-agent", "istioctl", "server", "client", "envoy_bootstrap.json")
 SLOW_S = 300  # for the start of a large program on a busy machine
 ISTIOD, EAST_WEST = "istiod.istio-system.svc", "istio-eastwestgateway"
@@ -141,9 +141,10 @@ class Cluster:
             "defaultConfig": {"concurrency": 1, "proxyMetadata": {"ISTIO_META_DNS_CAPTURE": "true", **NO_CLOUD}},
         }
         self.istiod_env = {"PILOT_ENABLE_METADATA_EXCHANGE": "false", "PILOT_ENABLE_ALPN_FILTER": "false"}
-        folder, programs = self.node.dir, conda.program("kube-apiserver", KUBERNETES).parent
+        folder, programs = self.node.dir, conda.program("kube-apiserver", f"kubernetes-server={KUBERNETES}").parent
+        kubectl = conda.program("kubectl", f"kubernetes-client={KUBERNETES}")
         (folder / "bin").mkdir()
-        for name, path in (("weft", binary()), ("kubectl", programs / "kubectl"), ("istioctl", istio("istioctl"))):
+        for name, path in (("weft", binary()), ("kubectl", kubectl), ("istioctl", istio("istioctl"))):
             (folder / "bin" / name).symlink_to(path)
         self.config = folder / "kubeconfig"
         self.env = {"KUBECONFIG": str(self.config), "HOME": str(folder), **NO_CLOUD}
