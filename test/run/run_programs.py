@@ -56,6 +56,14 @@ def run(program: str) -> Result:
     return Result(name_of(program), child.returncode, output, time.monotonic() - start, usage.ru_utime + usage.ru_stime)
 
 
+def count_side_by_side(programs: list[str]) -> int:
+    """Stories take thousands of ports. Without a network for each, two would listen at one and share its calls."""
+    has_stories = any(name_of(program).startswith("world/") for program in programs)
+    if has_stories and subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode:
+        return 1
+    return 2 * len(os.sched_getaffinity(0))  # many tests wait more than they work
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quiet", action="store_true")
@@ -64,8 +72,7 @@ def main() -> int:
     slow = (HERE / "slow.txt").read_text().split()
     programs = sorted(args.programs, key=lambda p: slow.index(name_of(p)) if name_of(p) in slow else len(slow))
     results = []
-    # Twice as many as there are cores, because many tests wait more than they work.
-    with concurrent.futures.ThreadPoolExecutor(2 * len(os.sched_getaffinity(0))) as pool:
+    with concurrent.futures.ThreadPoolExecutor(count_side_by_side(programs)) as pool:
         for future in concurrent.futures.as_completed([pool.submit(run, p) for p in programs]):
             results.append(r := future.result())
             if r.code or not args.quiet:
