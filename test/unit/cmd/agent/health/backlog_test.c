@@ -366,8 +366,10 @@ TEST(a_hung_listener_of_a_shared_port_fails_only_its_share_of_the_checks)
     unsigned failures = 0;
 
     open_loop();
-    while (count_waiting(hung) == 0)
+    while (count_waiting(hung) == 0) {
         CHECK_INT(call(&at), OPEN);
+        accept_all(healthy);
+    }
     for (unsigned i = 0; failures < 20; i++) {
         CHECK(i < 1000);
         accept_all(healthy);
