@@ -366,7 +366,8 @@ TEST(a_hung_listener_of_a_shared_port_fails_only_its_share_of_the_checks)
     unsigned failures = 0;
 
     open_loop();
-    while (count_waiting(hung) == 0) {
+    for (unsigned i = 0; count_waiting(hung) == 0; i++) {
+        CHECK(i < 50);
         CHECK_INT(call(&at), OPEN);
         accept_all(healthy);
     }
